@@ -48,8 +48,8 @@ final class Connection
      */
     public function send(
         string $method,
-        #[SensitiveParameter] string $key,
-        array $headers,
+        #[SensitiveParameter] string $encodedPath,
+        #[SensitiveParameter] array $headers,
         #[SensitiveParameter] ?string $value,
         int $deadlineMs,
         int $connectTimeoutMs,
@@ -60,7 +60,7 @@ final class Connection
             $this->transport->leavePersistentConnection();
         }
         $wasSent = false;
-        $exchange = $this->transport->send($this->url . rawurlencode($key), $headers, [
+        $exchange = $this->transport->send($this->url . $encodedPath, $headers, [
             CURLOPT_PATH_AS_IS => true,
             CURLOPT_CUSTOMREQUEST => $method,
             CURLOPT_CONNECTTIMEOUT_MS => $connectTimeoutMs,
@@ -76,7 +76,7 @@ final class Connection
             CURLE_ABORTED_BY_CALLBACK => 'Kask does not respond: ' . curl_strerror(CURLE_GOT_NOTHING),
             default => "Kask does not respond: $exchange->error",
         };
-        throw new KaskUnavailable($message, ($wasSent || $exchange->wasSent) && $method !== 'GET');
+        throw new KaskUnavailable($message, ($wasSent || $exchange->wasSent) && $method !== 'GET' && $method !== 'POST');
     }
 
     public static function nowMs(): int

@@ -5,15 +5,18 @@ declare(strict_types=1);
 namespace Kask;
 
 use SensitiveParameter;
+use SensitiveParameterValue as Token;
 use ValueError;
 
-/** Reads and writes sessions. Throws a KaskException for every error. */
+/** Reads and writes sessions. Throws a KaskException for every error. A call with the token of a lock releases it. */
 final class KaskClient
 {
     private const MAX_KEY_BYTES = 1_024;
     private const TRIES = 2;
     private const CONNECT_TIMEOUT_MS = 1_200;
-    private const SUCCESS = ['GET' => 200, 'PUT' => 201, 'PATCH' => 204, 'DELETE' => 204];
+    private const SUCCESS = ['GET' => 200, 'PUT' => 201, 'POST' => 204, 'PATCH' => 204, 'DELETE' => 204];
+    /** Kask waits about 1.2 s for a lock before it responds. */
+    private const MIN_LOCK_TIMEOUT_MS = 2_000;
     /** Pause before a retry, unless Kask sends Retry-After. The jitter keeps clients from retrying at the same time. */
     private const PAUSE_MS = 50;
     private const JITTER_MS = 200;
@@ -45,35 +48,42 @@ final class KaskClient
         $this->connection = new Connection($url, $ca, $cert, $key, $persistent);
     }
 
-    /** Returns null for an absent session. */
-    public function get(#[SensitiveParameter] string $key): ?StoredSession
+    /** Returns null for an absent session. `$timeoutMs` replaces the client's timeout. */
+    public function get(#[SensitiveParameter] string $key, ?int $timeoutMs = null): ?StoredSession
     {
-        if (self::isMalformed($key)) {
-            return null;
-        }
-        $response = $this->request('GET', $key);
-        if ($response->status === 404) {
-            return null;
-        }
-        $ttlSeconds = $response->ttlSeconds()
-            ?? throw new KaskProtocolError('The response has no kask-ttl: a proxy may remove headers', 200);
-        return new StoredSession($response->body, $ttlSeconds);
+        return self::isMalformed($key) ? null : $this->request('GET', $key, timeoutMs: $timeoutMs)->session();
     }
 
-    /** Succeeds without effect if the key is closed. Kask shortens the TTL to its `max_ttl`. */
-    public function set(#[SensitiveParameter] string $key, #[SensitiveParameter] string $value, int $ttlSeconds): void
+    /** @internal Takes the lock of a key, and returns its session, unless `$isNew`. Another holder is the problem `locked`. */
+    public function lock(#[SensitiveParameter] string $key, Token $token, int $leaseSeconds, bool $isNew): ?StoredSession
+    {
+        $headers = ['Kask-Lease' => "$leaseSeconds", 'Content-Length' => '0'] + ($isNew ? ['Prefer' => 'return=minimal'] : []);
+        $timeoutMs = max($this->timeoutMs, self::MIN_LOCK_TIMEOUT_MS);
+        return $this->request('POST', $key, $headers, token: $token, route: '/lock', timeoutMs: $timeoutMs)->session();
+    }
+
+    /** @internal */
+    public function unlock(#[SensitiveParameter] string $key, Token $token, ?int $timeoutMs): void
+    {
+        $this->request('POST', $key, ['Content-Length' => '0'], token: $token, route: '/unlock', timeoutMs: $timeoutMs);
+    }
+
+    /** Has no effect if the key is closed. Kask shortens the TTL to its `max_ttl`. Returns false only for a lost lock. */
+    public function set(#[SensitiveParameter] string $key, #[SensitiveParameter] string $value, int $ttlSeconds, ?Token $token = null): bool
     {
         $headers = ['Kask-TTL' => "$ttlSeconds", 'Content-Type' => 'application/octet-stream'];
-        $this->warnIfShortened($ttlSeconds, $this->request('PUT', $key, $headers, $value)->ttlSeconds());
+        $response = $this->request('PUT', $key, $headers, $value, $token);
+        $this->warnIfShortened($ttlSeconds, $response->ttlSeconds());
+        return $response->status !== 409;
     }
 
     /** Renews the TTL. Returns false for an absent session. */
-    public function touch(#[SensitiveParameter] string $key, int $ttlSeconds): bool
+    public function touch(#[SensitiveParameter] string $key, int $ttlSeconds, ?Token $token = null): bool
     {
         if (self::isMalformed($key)) {
             return false;
         }
-        $response = $this->request('PATCH', $key, ['Kask-TTL' => "$ttlSeconds"]);
+        $response = $this->request('PATCH', $key, ['Kask-TTL' => "$ttlSeconds"], token: $token);
         $this->warnIfShortened($ttlSeconds, $response->ttlSeconds());
         return $response->status !== 404;
     }
@@ -85,9 +95,9 @@ final class KaskClient
      * @return bool false if the delete is pending: the session is deleted in the datacenter of Kask, which repeats the delete
      *     until the others have acknowledged it
      */
-    public function delete(#[SensitiveParameter] string $key, bool $final = false): bool
+    public function delete(#[SensitiveParameter] string $key, bool $final = false, ?Token $token = null): bool
     {
-        return self::isMalformed($key) || $this->request('DELETE', $key, $final ? ['Kask-Final' => 'true'] : [])->status !== 202;
+        return self::isMalformed($key) || $this->request('DELETE', $key, $final ? ['Kask-Final' => 'true'] : [], token: $token)->status !== 202;
     }
 
     /** Kask refuses a key that is too long, has a NUL or is not UTF-8. It may come from a cookie, and has no session. */
@@ -111,10 +121,14 @@ final class KaskClient
     private function request(
         string $method,
         #[SensitiveParameter] string $key,
-        array $headers = [],
+        #[SensitiveParameter] array $headers = [],
         #[SensitiveParameter] ?string $value = null,
+        ?Token $token = null,
+        string $route = '',
+        ?int $timeoutMs = null,
     ): Response {
-        $deadlineMs = Connection::nowMs() + $this->timeoutMs;
+        $headers += $token === null ? [] : ['Kask-Lock' => $token->getValue()];
+        $deadlineMs = Connection::nowMs() + ($timeoutMs ?? $this->timeoutMs);
         // A repeated write could undo a later write or delete.
         $isRepeatable = $method !== 'PUT';
         for ($try = 1;; $try++) {
@@ -122,12 +136,12 @@ final class KaskClient
             // learns of a logout whose client gives up in that queue.
             $connectTimeoutMs = $method === 'DELETE' && $try === self::TRIES ? $this->timeoutMs : self::CONNECT_TIMEOUT_MS;
             try {
-                $response = $this->connection->send($method, $key, $headers, $value, $deadlineMs, $connectTimeoutMs);
+                $response = $this->connection->send($method, rawurlencode($key) . $route, $headers, $value, $deadlineMs, $connectTimeoutMs);
                 return self::check($method, $response);
             } catch (KaskUnavailable $unavailable) {
                 $isSafe = $isRepeatable || !$unavailable->outcomeUnknown;
                 $waitMs = ($unavailable->retryAfterMs ?? self::PAUSE_MS) + random_int(0, self::JITTER_MS);
-                if (!$isSafe || $try === self::TRIES || Connection::nowMs() + $waitMs >= $deadlineMs) {
+                if (!$isSafe || $unavailable->problem === 'locked' || $try === self::TRIES || Connection::nowMs() + $waitMs >= $deadlineMs) {
                     throw $unavailable;
                 }
                 usleep(1_000 * $waitMs);
@@ -138,22 +152,28 @@ final class KaskClient
     private static function check(string $method, #[SensitiveParameter] Response $response): Response
     {
         $status = $response->status;
+        // The client sends POST only for locks.
+        $isRead = $method === 'GET' || $method === 'POST';
         // A proxy may answer 200 with a login page.
-        if ($status === self::SUCCESS[$method] && ($method !== 'GET' || $response->isValue())) {
+        if ($status === 200 ? $isRead && $response->isValue() : $status === self::SUCCESS[$method]) {
             return $response;
         }
         $problem = $response->problem();
         // A 404 from a proxy or for a wrong URL does not mean that the session is absent.
-        if ($method !== 'PUT' && $response->isAbsence() || $status === 202 && $problem === 'delete_pending') {
+        $isAbsent = $method !== 'PUT' && $method !== 'POST' && $response->isAbsence();
+        if ($isAbsent || $status === 202 && $problem === 'delete_pending' || $status === 409 && $problem === 'lock_lost') {
             return $response;
         }
-        $message = "$method failed with status $status" . ($problem === null ? '' : " ($problem)");
-        if ($status === 404) {
-            $message .= ". Check that the URL ends with Kask's base_uri";
-        }
+        $message = "$method failed with status $status" . ($problem === null ? '' : " ($problem)") . match (true) {
+            $status === 404 && $method === 'POST' => ". Upgrade Kask, or pass `lock: false`. Check that the URL ends with Kask's base_uri",
+            $status === 404 => ". Check that the URL ends with Kask's base_uri",
+            $problem === 'table_missing' => '. Run `kask schema apply`, and grant Kask access to its new table',
+            $problem === 'locked' => '. Another page still has the session open. See the option lockWaitSeconds',
+            default => '',
+        };
         $facts = [$status, $problem, $response->retryAfterMs()];
         throw match (true) {
-            $status >= 500 || $status === 408 => new KaskUnavailable($message, $method !== 'GET', ...$facts),
+            $status >= 500 || $status === 408 || $problem === 'locked' => new KaskUnavailable($message, !$isRead, ...$facts),
             $status >= 400 && $status !== 404 && $problem !== null => new KaskRefused($message, ...$facts),
             default => new KaskProtocolError($message, ...$facts),
         };

@@ -9,18 +9,17 @@ use SensitiveParameter;
 use SessionHandlerInterface;
 use SessionIdInterface;
 use SessionUpdateTimestampHandlerInterface;
+use ValueError;
 
 /**
  * Stores PHP sessions in Kask. In an outage it throws: otherwise PHP would start an empty session and overwrite the
- * stored one. The last write wins, but does not restore a deleted or emptied session.
+ * stored one. A session that PHP starts is locked until it is closed, so overlapping pages take turns.
  */
 final class KaskSessionHandler implements
     SessionHandlerInterface,
     SessionIdInterface,
     SessionUpdateTimestampHandlerInterface
 {
-    /** A session that Laravel reads is renewed at once if less than this, and less than half its lifetime, is left. */
-    private const RENEW_AT_READ_SECONDS = 300;
     /** A page can read several sessions, and a worker of Laravel Octane keeps its handler for many pages. */
     private const MAX_COPIES = 8;
     /**
@@ -28,32 +27,22 @@ final class KaskSessionHandler implements
      * no longer work. Loading a class from a phar at that time crashes the worker's next page.
      */
     private const CLASSES = [
-        Exchange::class,
-        ForkDetector::class,
-        HandlerWatch::class,
-        KaskNotStored::class,
-        KaskProtocolError::class,
-        KaskRefused::class,
-        KaskUnavailable::class,
-        Response::class,
-        SessionCopy::class,
-        StoredSession::class,
+        Exchange::class, ForkDetector::class, HandlerWatch::class, KaskNotStored::class, KaskProtocolError::class,
+        KaskRefused::class, KaskUnavailable::class, Response::class, SessionCopy::class, SessionLock::class,
+        SignedSession::class, StoredSession::class,
     ];
 
-    private readonly SignedStore $store;
-    private readonly SessionSaver $saver;
-
+    private readonly Signer $signer;
     /** Between open() and read(). */
-    private bool $isStarting = false;
-    /** The id that validateId() has accepted for the open session. */
-    private ?string $validatedId = null;
-    /** The outcome of validateId(), which saves read() a request. */
-    private string|KaskException|null $prefetched = null;
-    /** The id that create_sid() has returned, until its session is stored. */
+    private bool $isOpening = false;
+    /** The id that create_sid() has returned since open(). */
     private ?string $newId = null;
-    /** The id for which read() has returned an empty session, until a session is stored. */
-    private ?string $emptyId = null;
-    /** @var array<array-key, SessionCopy> by id, the oldest first */
+    /** The session that validateId() has last checked since open(), which saves read() a request, and its failure. */
+    private ?SessionCopy $checked = null;
+    private ?KaskException $failure = null;
+    /** The session that PHP has last started. */
+    private ?SessionCopy $started = null;
+    /** @var array<array-key, SessionCopy> the sessions of direct calls, such as Laravel's, by id, the oldest first */
     private array $copies = [];
 
     /**
@@ -61,16 +50,24 @@ final class KaskSessionHandler implements
      * @param string|list<string|Signature> $secret signs the sessions; one without a valid signature counts as absent.
      *     In a list, the first secret signs and all are accepted; Signature::None stands for sessions without a signature
      * @param ?int $ttlSeconds defaults to `session.gc_maxlifetime`; shortened to Kask's `max_ttl` with a warning
+     * @param bool $lock whether to lock a session that PHP starts. Without a lock, the last write wins
+     * @param int $leaseSeconds from 3 to 3600; a lock ends after this time, even if its page is still running
+     * @param ?int $lockWaitSeconds how long a page waits for a lock; by default five seconds longer than the lease
      */
     public function __construct(
-        KaskClient $kask,
+        private readonly KaskClient $kask,
         private readonly string $prefix,
         // The type bool is declared only to reject it: without it PHP would convert `true` to '1'.
         #[SensitiveParameter] string|array|bool $secret,
         private readonly ?int $ttlSeconds = null,
+        private readonly bool $lock = true,
+        private readonly int $leaseSeconds = 30,
+        private readonly ?int $lockWaitSeconds = null,
     ) {
-        $this->store = new SignedStore($kask, $prefix, new Signer($secret), $ttlSeconds);
-        $this->saver = new SessionSaver($this->store);
+        if ($leaseSeconds < 3 || $leaseSeconds > 3_600 || ($lockWaitSeconds ?? 0) < 0) {
+            throw new ValueError('The option leaseSeconds must be from 3 to 3600, and lockWaitSeconds at least 0');
+        }
+        $this->signer = new Signer($secret);
         array_map(class_exists(...), self::CLASSES);
     }
 
@@ -106,9 +103,8 @@ final class KaskSessionHandler implements
 
     public function open(string $path, string $name): bool
     {
-        $this->validatedId = null;
-        $this->newId = null;
-        $this->isStarting = true;
+        $this->newId = $this->checked = null;
+        $this->isOpening = true;
         HandlerWatch::recordOpen($this);
         return true;
     }
@@ -124,82 +120,53 @@ final class KaskSessionHandler implements
         if (!preg_match('/^[A-Za-z0-9,-]{22,256}$/D', $id)) {
             return false;
         }
-        if (!$this->isStarting) {
-            return $this->load($id) !== null;
+        if (!$this->isStarting($id)) {
+            return $this->newCopy($id)->stored->load() !== null;
         }
+        // The next lock, or close(), releases the lock of a rejected id.
+        [$this->checked, $this->failure] = [$this->newCopy($id), null];
         try {
-            $this->prefetched = $this->load($id);
+            return $this->newId !== $id && $this->load($this->checked) !== null;
         } catch (KaskException $failure) {
             // After an exception or `false` PHP would send a new id, and the user would lose the session. read() throws it.
-            $this->prefetched = $failure;
+            $this->failure = $failure;
+            return true;
         }
-        $this->validatedId = $this->prefetched === null ? null : $id;
-        return $this->validatedId !== null;
     }
 
+    /** @throws KaskException if Kask fails, or the page gets no lock in time */
     public function read(#[SensitiveParameter] string $id): string
     {
-        $value = $this->isStarting && $this->validatedId === $id ? $this->prefetched : $this->load($id);
-        $isPhpSession = $this->isStarting;
-        $this->isStarting = false;
-        $this->emptyId = !$value instanceof KaskException && SessionCopy::isEmpty($value) ? $id : null;
-        if ($value instanceof KaskException) {
-            throw $value;
+        $copy = $this->isStarting($id) ? $this->start($id) : $this->readDirectly($id);
+        // Without a lock, write() has to take a session that has expired during the page for a deleted one.
+        if (!$copy->usesLock && $copy === $this->copyOf($id) && $copy->stored->expiresSoon()) {
+            $this->updateTimestamp($id, (string) $copy->base);
         }
-        $ttlSeconds = $value === null ? 0 : $this->store->lastTtlSeconds;
-        unset($this->copies[$id]);
-        $this->copies = array_slice($this->copies, 1 - self::MAX_COPIES, preserve_keys: true);
-        $this->copies[$id] = new SessionCopy(
-            $id,
-            $value,
-            isUnused: $isPhpSession && $value === null && $this->isUnused($id),
-            isClosedAtLogout: $this->validatedId === $id,
-            // Kask rounds the TTL to seconds.
-            expiresAtMs: $ttlSeconds === 0 ? null : Connection::nowMs() + 1_000 * ($ttlSeconds - 1),
-        );
-        if (!$isPhpSession && $value !== null && $this->expiresSoon()) {
-            // Laravel's logout leaves the key open, so write() has to take a session that has expired for a deleted one.
-            $this->updateTimestamp($id, $value);
-        }
-        return $value ?? '';
+        return $copy->base ?? '';
     }
 
-    /**
-     * Stores the whole session. Does not restore a session that was deleted or emptied meanwhile.
-     *
-     * @throws KaskException if the changes are not stored, or Kask does not confirm the write
-     */
+    /** @throws KaskException if the session is not stored, unless another request has logged it out */
     public function write(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
-        if (!SessionCopy::isEmpty($data)) {
-            $this->save($id, $data);
-        } elseif ($this->emptyId === $id) {
-            // PHP calls write() for an empty session even if the page has not changed it.
-            $this->keepEmpty($id, $data);
-        } else {
-            $this->clear($id, $data);
-        }
+        ($this->copyOf($id) ?? $this->copyForUnreadId($id, $data))->save($data);
         return true;
     }
 
     /** Renews an unchanged session. Does not restore the data of a deleted one. */
     public function updateTimestamp(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
-        if (SessionCopy::isEmpty($data)) {
-            $this->keepEmpty($id, $data);
-            return true;
-        }
+        $copy = $this->copyOf($id) ?? $this->newCopy($id);
         try {
-            $this->store->renew($id);
+            SessionCopy::isEmpty($data) ? $copy->keepEmpty($data) : $copy->stored->renew();
             return true;
-        } catch (KaskException $failure) {
+        } catch (KaskException) {
             // The session has not expired yet. After `false`, PHP logs a warning.
-            return $failure->problem === SignedStore::OVER_BUDGET;
+            return false;
         }
     }
 
     /**
-     * Closes the key if validateId() has accepted the id, which PHP asks for only in strict mode. Any other caller, such
+     * Closes the key if validateId() has checked the id, which PHP asks for only in strict mode. Any other caller, such
      * as Laravel, reuses the id of an old cookie, and a closed key would lock its user out. The ini setting does not
      * prove strict mode: Laravel ignores it, and so does a wrapper without validateId().
      *
@@ -207,14 +174,22 @@ final class KaskSessionHandler implements
      */
     public function destroy(#[SensitiveParameter] string $id): bool
     {
-        unset($this->copies[$id]);
-        $this->store->delete($id, final: $this->validatedId === $id);
+        $copy = $this->copyOf($id) ?? $this->newCopy($id);
+        // After `$_SESSION = []`, a new id has no data to inherit.
+        if (!self::isActive($id) || ($_SESSION ?? []) !== []) {
+            $copy->checkBeforeDelete();
+        }
+        $copy->stored->delete(final: $this->checked?->id === $id);
+        $copy->isDeleted = true;
         return true;
     }
 
     public function close(): bool
     {
-        $this->validatedId = $this->prefetched = null;
+        $this->checked?->stored->lock->release();
+        $this->started?->stored->lock->release();
+        $this->checked = null;
+        $this->isOpening = false;
         HandlerWatch::recordClose($this);
         return true;
     }
@@ -231,64 +206,84 @@ final class KaskSessionHandler implements
         return ['prefix' => $this->prefix, 'ttlSeconds' => $this->ttlSeconds];
     }
 
-    /** Returns null if the session is absent or has no valid signature. */
-    private function load(#[SensitiveParameter] string $id): ?string
+    /** Whether a call belongs to the start of a session. Otherwise the application has made it, as Laravel does. */
+    private function isStarting(#[SensitiveParameter] string $id): bool
     {
-        // An id that create_sid() has just returned needs no request.
-        return $this->isStarting && $this->newId === $id ? null : $this->store->load($id);
+        return $this->isOpening && (self::isActive($id) || session_status() !== PHP_SESSION_ACTIVE);
     }
 
-    private function save(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): void
+    private function start(#[SensitiveParameter] string $id): SessionCopy
     {
-        // Even a failed write may take effect.
-        $this->newId = $this->emptyId = null;
-        $this->saver->save($this->copies[$id] ?? new SessionCopy($id, null, isUnused: true), $data);
-    }
-
-    /** Emptying a session may be a logout. Kask accepts a delete even while it refuses writes. */
-    private function clear(#[SensitiveParameter] string $id, string $data): void
-    {
-        try {
-            $this->save($id, $data);
-        } catch (KaskException) {
-            $this->store->delete($id);
+        [$old, $isChecked, $isStrict] = [$this->started, $this->checked?->id === $id, self::isOn('session.use_strict_mode')];
+        $this->isOpening = false;
+        $copy = $this->started = $isChecked ? $this->checked : $this->newCopy($id);
+        unset($this->copies[$id]);
+        if ($isChecked && $this->failure !== null) {
+            throw $this->failure;
         }
-    }
-
-    /**
-     * Stores an empty session once, so that strict mode accepts its id, and then only renews it. A new cookie or another
-     * write could undo a concurrent login.
-     */
-    private function keepEmpty(#[SensitiveParameter] string $id, string $data): void
-    {
-        // In strict mode, no other request can use a new id before its session is stored.
-        $isUnused = $this->newId === $id && self::isOn('session.use_strict_mode');
-        try {
-            if ($isUnused || !$this->store->renew($id)) {
-                $this->newId = $this->emptyId = null;
-                $this->store->store($id, $data);
-            }
-        } catch (KaskException $failure) {
-            // No data is lost, so the page goes on. After `false`, session_regenerate_id() would drop a login.
-            if ($failure->problem !== SignedStore::OVER_BUDGET) {
-                error_log("Failed to store or renew an empty session: {$failure->getMessage()}");
-            }
+        // Only session_regenerate_id() reads an id that validateId() has rejected. Without strict mode, any new id counts.
+        if ($old !== null && ($isChecked ? $copy->base === null : $this->newId === $id && !$isStrict)) {
+            $copy->inheritFrom($old, readsAgain: $isChecked);
         }
+        $value = $isChecked && $this->newId !== $id ? $copy->base : $this->load($copy);
+        // A wrapper may not call create_sid(). Strict mode reads a cookie's absent session only if it lacks validateId() too.
+        $copy->isUnused = $value === null && $isStrict && ($_COOKIE[session_name()] ?? null) !== $id;
+        $copy->stored->lock->isLeftToPhp = true;
+        return $copy;
     }
 
-    /**
-     * Whether PHP has just created the id of an absent session. A wrapper, such as Symfony's, may not call create_sid(). In strict
-     * mode, PHP reads an absent session under the id of a cookie only if the wrapper lacks validateId() too.
-     */
-    private function isUnused(#[SensitiveParameter] string $id): bool
+    /** A new id is locked too, because its cookie can reach the browser before the page ends. */
+    private function load(#[SensitiveParameter] SessionCopy $copy): ?string
     {
-        return self::isOn('session.use_strict_mode') && ($_COOKIE[session_name()] ?? null) !== $id;
+        $isNew = $this->newId === $copy->id;
+        $copy->usesLock = $this->lock && self::isActive($copy->id);
+        return $copy->base = $copy->usesLock ? $copy->stored->lockAndLoad($isNew) : ($isNew ? null : $copy->stored->load());
     }
 
-    private function expiresSoon(): bool
+    private function readDirectly(#[SensitiveParameter] string $id): SessionCopy
     {
-        $ttlSeconds = $this->store->lastTtlSeconds;
-        return $ttlSeconds > 0 && $ttlSeconds < min(self::RENEW_AT_READ_SECONDS, $this->store->lifetimeSeconds() / 2);
+        $copy = $this->newCopy($id);
+        $copy->base = $copy->stored->load();
+        // PHP's session keeps the copy with which it has started.
+        return self::isActive($id) && $this->started?->id === $id ? $copy : $this->remember($copy);
+    }
+
+    /** Laravel changes the id without a call of the handler, and then writes the data that it has read under the old id. */
+    private function copyForUnreadId(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): SessionCopy
+    {
+        [$copy, $old] = [$this->newCopy($id), end($this->copies)];
+        $copy->isUnused = $copy->isUnknown = true;
+        if ($old && $old->id !== $id && !SessionCopy::isEmpty($data) && session_status() !== PHP_SESSION_ACTIVE) {
+            $copy->inheritFrom($old);
+        }
+        return $this->remember($copy);
+    }
+
+    private function remember(#[SensitiveParameter] SessionCopy $copy): SessionCopy
+    {
+        unset($this->copies[$copy->id]);
+        $this->copies = array_slice($this->copies, 1 - self::MAX_COPIES, preserve_keys: true);
+        return $this->copies[$copy->id] = $copy;
+    }
+
+    /** Returns null if the page has not read the session, or has deleted it. */
+    private function copyOf(#[SensitiveParameter] string $id): ?SessionCopy
+    {
+        $copy = $this->copies[$id] ?? $this->started;
+        return $copy?->id === $id && !$copy->isDeleted ? $copy : null;
+    }
+
+    private function newCopy(#[SensitiveParameter] string $id): SessionCopy
+    {
+        // Proxies log URLs, so the key hides the cookie. The hash has no secret, so that a new secret moves no session.
+        $key = $this->prefix . hash('sha256', $id);
+        $lock = new SessionLock($this->kask, $key, $this->leaseSeconds, $this->lockWaitSeconds ?? $this->leaseSeconds + 5);
+        return new SessionCopy($id, new SignedSession($this->kask, $key, $this->signer, $this->ttlSeconds, $lock));
+    }
+
+    private static function isActive(#[SensitiveParameter] string $id): bool
+    {
+        return session_status() === PHP_SESSION_ACTIVE && session_id() === $id;
     }
 
     private static function isOn(string $setting): bool

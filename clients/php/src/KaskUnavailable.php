@@ -4,7 +4,7 @@ declare(strict_types=1);
 
 namespace Kask;
 
-/** Kask, its storage or the network is down or too slow. The session may exist. */
+/** Kask, its storage or the network is down or too slow, or other pages keep the session locked. The session may exist. */
 final class KaskUnavailable extends KaskException
 {
     /** @param bool $outcomeUnknown whether a write may have been applied */

@@ -30,6 +30,13 @@ final readonly class Response
         return ($this->headers['content-type'] ?? '') === 'application/octet-stream';
     }
 
+    /** Returns the result of a successful read, or null for an absent session. */
+    public function session(): ?StoredSession
+    {
+        return $this->status !== 200 ? null : new StoredSession($this->body, $this->ttlSeconds()
+            ?? throw new KaskProtocolError('The response has no kask-ttl: a proxy may remove headers', 200));
+    }
+
     /** Whether Kask, and not a proxy, says that the session does not exist. */
     public function isAbsence(): bool
     {

@@ -6,30 +6,29 @@ namespace Kask;
 
 use SensitiveParameter;
 
-/** @internal The copy of a session that a page works on, and what the page knows about the stored session. */
+/** @internal A page's copy of a session. It is stored whole, unless that would undo a logout or another page's turn. */
 final class SessionCopy
 {
     /** An empty session, as written by `php` and `php_binary`, `php_serialize`, `igbinary` and `msgpack`. */
     private const EMPTY = ['', 'a:0:{}', "\0\0\0\2\x14\0", "\x90"];
+    /** Timeout of the read before a delete, which may be a logout. */
+    private const CHECK_BEFORE_DELETE_MS = 250;
 
-    /** Whether a write has failed, and may have taken effect. */
-    public bool $isUnconfirmed = false;
-    /** Whether another request has deleted or emptied the session. Storing the copy would undo a logout. */
-    public bool $isLoggedOut = false;
+    /** The session as the page has last read or saved it; null if there was none. */
+    public ?string $base = null;
+    /** Whether the id is new, so that no other page has stored a session under it. */
+    public bool $isUnused = false;
+    public bool $usesLock = false;
+    public bool $isDeleted = false;
+    /** Whether the stored session may differ from the base, because a write has failed or the page has not read it. */
+    public bool $isUnknown = false;
+    /** Whether another request has deleted or emptied the session. */
+    private bool $isLoggedOut = false;
+    /** Whether the page has lost its lock, and another page has changed the session. */
+    private bool $isOutdated = false;
 
-    /**
-     * @param ?string $base the session as the page has last read or saved it; null if there was none
-     * @param bool $isUnused whether PHP has just created the id, so that no other page has stored a session under it
-     * @param bool $isClosedAtLogout whether a logout closes the key
-     * @param ?int $expiresAtMs the earliest time at which the session can expire, as by Connection::nowMs()
-     */
-    public function __construct(
-        #[SensitiveParameter] public readonly string $id,
-        #[SensitiveParameter] public ?string $base,
-        public bool $isUnused = false,
-        public readonly bool $isClosedAtLogout = false,
-        private ?int $expiresAtMs = null,
-    ) {
+    public function __construct(#[SensitiveParameter] public readonly string $id, public readonly SignedSession $stored)
+    {
     }
 
     public static function isEmpty(#[SensitiveParameter] ?string $session): bool
@@ -37,21 +36,121 @@ final class SessionCopy
         return in_array($session ?? '', self::EMPTY, true);
     }
 
-    /** @param ?string $stored the session that is stored now; null if there is none */
-    public function compareWith(#[SensitiveParameter] ?string $stored): void
+    public function save(#[SensitiveParameter] string $data): void
     {
-        // Storing an expired session cannot undo a logout that has closed the key.
-        $hasExpired = $stored === null && $this->isClosedAtLogout
-            && Connection::nowMs() >= ($this->expiresAtMs ?? PHP_INT_MAX);
-        $isDeleted = $stored === null && $this->base !== null && !$hasExpired;
-        $isEmptied = $stored !== null && self::isEmpty($stored) && !self::isEmpty($this->base);
-        $this->isLoggedOut = $this->isLoggedOut || $isDeleted || $isEmptied;
+        if ($this->stored->lock->isInherited() && $data !== ($this->base ?? '')) {
+            error_log("The child of a fork does not store its parent's session. Close the session before the fork");
+        } elseif (!self::isEmpty($data)) {
+            $this->saveData($data);
+        } elseif (self::isEmpty($this->base) && !$this->isUnknown) {
+            // PHP calls write() for an empty session even if the page has not changed it.
+            $this->keepEmpty($data);
+        } else {
+            $this->clear($data);
+        }
     }
 
-    public function recordWrite(#[SensitiveParameter] string $data): void
+    /** Stores an empty session once, so that strict mode accepts its id. A later write could undo a login. */
+    public function keepEmpty(string $data): void
     {
-        $this->base = $data;
-        $this->isUnconfirmed = false;
-        $this->expiresAtMs = null;
+        $isAbsent = $this->base === null && ($this->isUnused || $this->stored->lock->isHeld());
+        try {
+            if ($isAbsent || !$this->stored->renew()) {
+                $this->write($data);
+            }
+        } catch (KaskException $failure) {
+            // No data is lost, so the page goes on. After `false`, session_regenerate_id() would drop a login.
+            if ($failure->problem !== SignedSession::OVER_BUDGET) {
+                error_log("Failed to store or renew an empty session: {$failure->getMessage()}");
+            }
+        }
+    }
+
+    /** A delete may begin a change of the id. Afterwards, nothing shows that another request had deleted it first. */
+    public function checkBeforeDelete(): void
+    {
+        try {
+            if (!self::isEmpty($this->base)) {
+                $this->compareWith($this->stored->load(self::CHECK_BEFORE_DELETE_MS), $this->usesLock);
+            }
+        } catch (KaskException) {
+            $this->isOutdated = $this->isOutdated || $this->hasOutlastedLease();
+        }
+    }
+
+    /** Data that must not be stored under its old id must not be stored under a new one either. */
+    public function inheritFrom(#[SensitiveParameter] self $old, bool $readsAgain = true): void
+    {
+        if ($readsAgain && !$old->isDeleted && !self::isEmpty($old->base)) {
+            // If the page has released its lock in time, later pages were free to change the old session.
+            $old->compareWith($old->stored->load(), $old->hasOutlastedLease());
+        }
+        [$this->isLoggedOut, $this->isOutdated] = [$old->isLoggedOut, $old->isOutdated];
+    }
+
+    private function saveData(#[SensitiveParameter] string $data): void
+    {
+        if ($data === $this->base && !$this->isUnknown) {
+            $this->isLoggedOut = !$this->stored->renew() || $this->isLoggedOut;
+            return;
+        }
+        if (!$this->usesLock && !$this->isUnused) {
+            $this->compareWith($this->stored->load(), mustMatch: false);
+        }
+        if ($this->isLoggedOut) {
+            return;
+        }
+        $mayBeClosed = $this->base === null && !$this->isUnused;
+        // A page that has lost its lock can take another turn, if the session is still what it has read.
+        $this->isOutdated = $this->isOutdated
+            || !($this->write($data) || ($this->stored->lockAndLoad() === $this->base && $this->write($data)));
+        if ($this->isOutdated) {
+            $this->stored->lock->release();
+            throw new KaskNotStored('The page has outlasted its lock (leaseSeconds), and the session has changed');
+        }
+        // Kask confirms a write to a closed key, and an id that PHP has not just created may belong to one.
+        if ($mayBeClosed && $this->stored->load() === null) {
+            throw new KaskNotStored(
+                'The session is not stored, because a final logout has closed the key of its id. Give the session a '
+                . 'new id, or turn on session.use_strict_mode',
+            );
+        }
+    }
+
+    /** Emptying a session may be a logout. A delete needs no lock, and Kask accepts it even while it refuses writes. */
+    private function clear(string $data): void
+    {
+        try {
+            if ($this->write($data)) {
+                return;
+            }
+        } catch (KaskException) {
+            // The delete throws if it fails too.
+        }
+        $this->stored->delete();
+        $this->base = null;
+    }
+
+    /** Returns false, and writes nothing, if the page has lost its lock. */
+    private function write(#[SensitiveParameter] string $data): bool
+    {
+        [$this->isUnused, $this->isUnknown] = [false, true];
+        if (($this->usesLock && !$this->stored->lock->isHeld()) || !$this->stored->store($data)) {
+            return false;
+        }
+        [$this->base, $this->isUnknown] = [$data, false];
+        return true;
+    }
+
+    private function compareWith(#[SensitiveParameter] ?string $current, bool $mustMatch): void
+    {
+        $isEnded = $current === null ? $this->base !== null : self::isEmpty($current) && !self::isEmpty($this->base);
+        $this->isLoggedOut = $this->isLoggedOut || $isEnded;
+        $this->isOutdated = $this->isOutdated || ($mustMatch && $current !== $this->base);
+    }
+
+    private function hasOutlastedLease(): bool
+    {
+        return $this->usesLock && Connection::nowMs() >= $this->stored->lock->leaseEndsAtMs;
     }
 }

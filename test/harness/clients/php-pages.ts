@@ -22,6 +22,12 @@ export interface PageResult {
   error?: string;
 }
 
+export interface PausedPage {
+  id: string;
+  /** Lets the page end. The result has no data if the page has ended early. */
+  finish: () => Promise<PageResult>;
+}
+
 export const plainPhp = (options = '[]'): Framework => ({
   open: `$handler?->register(); session_id($id); session_start(${options});`,
   data: '$_SESSION',
@@ -59,14 +65,18 @@ export const laravel = (store: keyof typeof LARAVEL_STORES = 'plain'): Framework
   save: '$session->save(); $id = $session->getId();',
 });
 
-/** Runs the pages of an application, each in a process of its own. */
+/** Runs the pages of an application, each in a process of its own. `$s` stands for `$_SESSION`. */
 export class PhpPages {
   private readonly files = temporaryDirectory();
 
-  /** @param kaskUrl without it, the sessions are in PHP's files, which are locked while a page runs */
+  /**
+   * @param kaskUrl without it, the sessions are in PHP's files
+   * @param options named arguments of the handler, such as `lock: false`
+   */
   constructor(
     private readonly framework: Framework,
-    private readonly kaskUrl?: string,
+    readonly kaskUrl?: string,
+    private readonly options = '',
   ) {}
 
   /** Runs `code` between the opening and the saving of a session. */
@@ -76,43 +86,51 @@ export class PhpPages {
 
   /** Returns when the page has read its session. The returned function lets it run `code` and end. */
   async open(code: string, id: string): Promise<() => Promise<PageResult>> {
+    return (await this.start('', code, id)).finish;
+  }
+
+  /** Returns when the page has run `code`, with the id that PHP's session then has. */
+  pauseAfter(code: string, id: string): Promise<PausedPage> {
+    return this.start(code, '', id);
+  }
+
+  private async start(before: string, after: string, id: string): Promise<PausedPage> {
     const { open, data, save } = this.framework;
     const kask = `new Kask\\KaskClient('${this.kaskUrl}', timeoutMs: 30_000)`;
     const script = `error_reporting(E_ALL & ~E_DEPRECATED);
       set_error_handler(fn ($level, $message) => throw new ErrorException($message), E_ALL & ~E_DEPRECATED);
       require '${path.join(REPOSITORY, 'clients/php/autoload.php')}';
-      $handler = ${this.kaskUrl ? `new Kask\\KaskSessionHandler(${kask}, 'app:', 'a secret')` : 'null'};
+      $handler = ${this.kaskUrl ? `new Kask\\KaskSessionHandler(${kask}, 'app:', 'a secret', ${this.options})` : 'null'};
       $id = '${id}';
       ${open}
-      fwrite(STDOUT, "open\\n");
+      ${before};
+      fwrite(STDOUT, 'open ' . (session_id() ?: $id) . "\\n");
       fgets(STDIN);
       try {
-        ${code};
+        ${after};
         $result = ['data' => ${data}];
         ${save}
       } catch (Throwable $error) {
         $result = ['error' => $error::class . ': ' . $error->getMessage()];
       }
       echo json_encode($result + ['id' => $id], JSON_PARTIAL_OUTPUT_ON_ERROR), "\\n";`;
-    const php = spawn('php', ['-d', `session.save_path=${this.files}`, '-r', script], {
-      stdio: ['pipe', 'pipe', 'inherit'],
-    });
+    const php = spawn(
+      'php',
+      ['-d', `session.save_path=${this.files}`, '-r', script.replace(/\$s\b/g, '$_SESSION')],
+      {
+        stdio: ['pipe', 'pipe', 'inherit'],
+      },
+    );
     const ended = once(php, 'close');
     const lines = createInterface(php.stdout)[Symbol.asyncIterator]();
-    expect((await lines.next()).value).toBe('open');
-    return async () => {
+    const opened = String((await lines.next()).value);
+    expect(opened).toMatch(/^open /);
+    const finish = async () => {
       php.stdin.end();
-      const result = JSON.parse(String((await lines.next()).value)) as PageResult;
+      const line = await lines.next();
       await ended;
-      return result;
+      return line.done ? { id, data: undefined } : (JSON.parse(line.value) as PageResult);
     };
-  }
-
-  /** Runs `other` while `slow` has the session open. With files, `other` waits for the end of `slow`. */
-  async overlap(id: string, slow: string, other: string): Promise<Record<'slow' | 'other', PageResult>> {
-    const finishSlow = await this.open(slow, id);
-    const otherResult = this.run(other, id);
-    if (this.kaskUrl) await otherResult;
-    return { slow: await finishSlow(), other: await otherResult };
+    return { id: opened.slice('open '.length), finish };
   }
 }

@@ -80,7 +80,7 @@ $handler = null;
 if (isset($page->kaskUrl)) {
     $kask = new KaskClient($page->kaskUrl, ...(array) ($page->client ?? ['timeoutMs' => 30_000]));
     $secrets = array_map(fn (?string $secret) => $secret ?? Signature::None, $page->secrets ?? ['old']);
-    $handler = new KaskSessionHandler($kask, 'shop:', $secrets, $ttlSeconds);
+    $handler = new KaskSessionHandler($kask, 'shop:', $secrets, $ttlSeconds, lock: $page->lock ?? true);
 } else {
     ini_set('session.save_handler', 'redis');
     ini_set('session.save_path', "tcp://127.0.0.1:$page->redisPort");

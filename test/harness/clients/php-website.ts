@@ -32,6 +32,8 @@ export type Action =
 export interface Settings {
   isLaravel?: boolean;
   isStrict?: boolean;
+  /** The handler's option. Default: true. */
+  lock?: boolean;
   /** Options of session_start(). */
   options?: object;
   /** Default: 24. */

@@ -5,7 +5,7 @@ import { requestCounts } from '../../harness/monitoring/metrics.js';
 import { eventually } from '../../harness/poll.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 
-// A slow page reads its session, another page runs, and then the slow page makes its changes.
+// Without a lock, a slow page reads its session, another page runs, and then the slow page makes its changes.
 
 jest.setTimeout(60_000);
 
@@ -19,23 +19,18 @@ beforeAll(async () => {
 });
 afterAll(() => kask?.stop());
 
-const inKask = (framework: Framework) => new PhpPages(framework, kask.url(''));
+const inKask = (framework: Framework, options = '') => new PhpPages(framework, kask.url(''), options);
+const UNLOCKED = 'lock: false';
 const urlOf = (id: string) => kask.url(phpSessionKey('app:', id));
-/** Lets `$s` stand for `$_SESSION`. */
-const expand = (code: string) => code.replace(/\$s\b/g, '$_SESSION');
 
-/** Returns the data that a last page sees after `show`, with the id that the slow page has ended with. */
-async function endOf(pages: PhpPages, [first, slow, other]: [string, string, string], show = '') {
-  const { id } = await pages.run(expand(first));
-  const results = await pages.overlap(id, expand(slow), expand(other));
-  expect([results.slow.error, results.other.error]).toEqual([undefined, undefined]);
-  const { data, error } = await pages.run(expand(show), results.slow.id);
-  return error ?? data;
-}
-
-function itEnds(framework: Framework, cases: Case[]): void {
+/** Checks the data that a last page sees, with the id that the slow page has ended with. */
+function itEnds(pages: () => PhpPages, cases: Case[]): void {
   it.each(cases)('%s', async (_title, first, slow, other, ends) => {
-    expect(await endOf(inKask(framework), [first, slow, other])).toEqual(ends);
+    const { id } = await pages().run(first);
+    const finishSlow = await pages().open(slow, id);
+    const results = [await pages().run(other, id), await finishSlow()];
+    expect(results.map(({ error }) => error)).toEqual([undefined, undefined]);
+    expect((await pages().run('', results[1]!.id)).data).toEqual(ends);
   });
 }
 
@@ -43,24 +38,53 @@ const SHOP = `$s = ['user' => 'Ada', 'cart' => ['map']]`;
 const BOOK = `$s['cart'][] = 'book'`;
 const PEN = `$s['cart'][] = 'pen'`;
 
-describe('a slow page', () => {
-  itEnds(plainPhp(), [
-    ['stores its session whole', SHOP, BOOK, PEN, { user: 'Ada', cart: ['map', 'book'] }],
-    ['does not restore an emptied session', SHOP, BOOK, '$s = []', []],
-    ['does not restore a deleted session', SHOP, BOOK, 'session_destroy()', []],
-  ]);
+describe.each(['php', 'php_serialize', 'igbinary', 'msgpack'])(
+  'with lock: false and %s, a slow page',
+  (name) => {
+    itEnds(
+      () => inKask(plainPhp(`['serialize_handler' => '${name}']`), UNLOCKED),
+      [
+        ['stores its session whole', SHOP, BOOK, PEN, { user: 'Ada', cart: ['map', 'book'] }],
+        ['does not restore an emptied session', SHOP, BOOK, '$s = []', []],
+        ['does not restore a deleted session', SHOP, BOOK, 'session_destroy()', []],
+        ['does not overwrite a login with its empty session', '', '', `$s['user'] = 'Ada'`, { user: 'Ada' }],
+      ],
+    );
+  },
+);
+
+describe.each(['true', 'false'])('with lock: false, session_regenerate_id(%s) in a slow page', (deletes) => {
+  const NEW_ID = `session_regenerate_id(${deletes})`;
+  itEnds(
+    () => inKask(plainPhp(), UNLOCKED),
+    [
+      ['keeps its own data', SHOP, NEW_ID, PEN, { user: 'Ada', cart: ['map'] }],
+      ['does not copy a deleted session', SHOP, `${NEW_ID}; ${NEW_ID}`, 'session_destroy()', []],
+      ['does not copy an emptied session', SHOP, NEW_ID, '$s = []', []],
+      [
+        'passes nothing on after its own logout',
+        SHOP,
+        `$s = []; ${NEW_ID}; $s['n'] = 1`,
+        `$s['secret'] = 1`,
+        { n: 1 },
+      ],
+    ],
+  );
 });
 
-describe('session_destroy() in the slow page', () => {
-  itEnds(plainPhp(), [
+describe('with lock: false, session_destroy() in a slow page', () => {
+  itEnds(
+    () => inKask(plainPhp(), UNLOCKED),
     [
-      'is followed by a session that has only its own data',
-      SHOP,
-      `session_destroy(); session_start(); $s['user'] = 'Ada'`,
-      'session_destroy()',
-      { user: 'Ada' },
+      [
+        'is followed by a session that has only its own data',
+        SHOP,
+        `session_destroy(); session_start(); $s['user'] = 'Ada'`,
+        'session_destroy()',
+        { user: 'Ada' },
+      ],
     ],
-  ]);
+  );
 });
 
 describe('in Laravel', () => {
@@ -68,11 +92,31 @@ describe('in Laravel', () => {
   const push = (item: string) => `$session->push('cart', '${item}')`;
 
   describe.each(['plain', 'json', 'encrypted'] as const)('with a %s session', (store) => {
-    itEnds(laravel(store), [
-      ['the last write wins', ADA, push('book'), push('pen'), { user: 'Ada', cart: ['book'] }],
-      ['invalidate() holds', ADA, push('book'), '$session->invalidate()', []],
-    ]);
+    itEnds(
+      () => inKask(laravel(store)),
+      [
+        ['the last write wins', ADA, push('book'), push('pen'), { user: 'Ada', cart: ['book'] }],
+        ['invalidate() holds', ADA, push('book'), '$session->invalidate()', []],
+      ],
+    );
   });
+
+  itEnds(
+    () => inKask(laravel()),
+    [
+      ['migrate(true) does not undo a logout', ADA, '$session->migrate(true)', '$session->invalidate()', []],
+      ['regenerate() does not undo a logout', ADA, '$session->regenerate()', '$session->invalidate()', []],
+      ['two logouts succeed', ADA, '$session->invalidate()', '$session->invalidate()', []],
+      ['a login keeps its own data', '', `${ADA}; $session->migrate(true)`, push('pen'), { user: 'Ada' }],
+      [
+        'the read of another session does no harm',
+        ADA,
+        `$handler->read('other'); ${push('book')}`,
+        '$session->invalidate()',
+        [],
+      ],
+    ],
+  );
 
   it('replaces a session that its encrypter cannot open', async () => {
     const { id } = await inKask(laravel()).run(ADA);
@@ -89,9 +133,9 @@ describe('a session at the end of its lifetime', () => {
   it('is stored by a page during which it expires, unless it has been logged out', async () => {
     const pages = inKask(plainPhp());
     async function afterExpiry(isLoggedOut: boolean): Promise<unknown> {
-      const { id } = await pages.run(expand(SHOP));
+      const { id } = await pages.run(SHOP);
       await setTtl(id, 4);
-      const finish = await pages.open(expand(BOOK), id);
+      const finish = await pages.open(BOOK, id);
       await eventually(async () => expect((await fetch(urlOf(id))).status).toBe(404));
       if (isLoggedOut) await fetch(urlOf(id), { method: 'DELETE', headers: { 'Kask-Final': 'true' } });
       await finish();
@@ -103,8 +147,11 @@ describe('a session at the end of its lifetime', () => {
     ]);
   });
 
-  it('is renewed as soon as Laravel reads it', async () => {
-    const pages = inKask(laravel());
+  it.each([
+    ['Laravel', laravel()],
+    ['a page with lock: false', plainPhp()],
+  ])('is renewed as soon as %s reads it', async (_, framework) => {
+    const pages = inKask(framework, UNLOCKED);
     const { id } = await pages.run('');
     await setTtl(id, 100);
     const finish = await pages.open('', id);
@@ -118,7 +165,7 @@ describe('a new session under an id whose key is closed', () => {
   async function runUnderClosedId(framework: Framework, code: string) {
     const id = randomBytes(20).toString('hex');
     await fetch(urlOf(id), { method: 'DELETE', headers: { 'Kask-Final': 'true' } });
-    return { closedId: id, ...(await inKask(framework).run(expand(code), id)) };
+    return { closedId: id, ...(await inKask(framework).run(code, id)) };
   }
 
   it('is stored under a new id in strict mode', async () => {
@@ -148,24 +195,34 @@ describe('without an overlap', () => {
     return Object.fromEntries(added.filter(([, n]) => n > 0));
   }
 
+  const LOCKED = [
+    { 'POST 204': 1, 'PUT 201': 1 },
+    { 'POST 200': 1, 'PATCH 204': 1 },
+    { 'POST 200': 1, 'PUT 201': 1 },
+  ];
+  const unlocked = (forNew: object) => [
+    forNew,
+    { 'GET 200': 1, 'PATCH 204': 1 },
+    { 'GET 200': 2, 'PUT 201': 1 },
+  ];
+  const set = (n: number) => `$s['n'] = ${n}`;
+  const put = (n: number) => `$session->put('n', ${n})`;
+
   it.each([
-    ['PHP', plainPhp(), `$s['n'] = 1`, `$s['n'] = 2`, { 'PUT 201': 1 }],
-    [
-      'PHP without lazy_write',
-      plainPhp(`['lazy_write' => false]`),
-      `$s['n'] = 1`,
-      `$s['n'] = 2`,
-      { 'PUT 201': 1 },
-    ],
-    ['Laravel', laravel(), '', `$session->put('n', 2)`, NEW_IN_LARAVEL],
+    ['PHP', plainPhp(), '', set, LOCKED],
+    ['PHP without lazy_write', plainPhp(`['lazy_write' => false]`), '', set, LOCKED],
+    ['PHP with lock: false', plainPhp(), UNLOCKED, set, unlocked({ 'PUT 201': 1 })],
+    ['Laravel', laravel(), '', put, unlocked(NEW_IN_LARAVEL)],
   ])(
-    'an unchanged page in %s has no second read, and a changed page has one',
-    async (_, framework, first, change, forNew) => {
-      const pages = inKask(framework);
+    'a new, an unchanged and a changed page in %s send few requests',
+    async (_, framework, options, change, expected) => {
+      const pages = inKask(framework, options);
       let id = '';
-      expect(await requestsOf(async () => ({ id } = await pages.run(expand(first))))).toEqual(forNew);
-      expect(await requestsOf(() => pages.run('', id))).toEqual({ 'GET 200': 1, 'PATCH 204': 1 });
-      expect(await requestsOf(() => pages.run(expand(change), id))).toEqual({ 'GET 200': 2, 'PUT 201': 1 });
+      expect([
+        await requestsOf(async () => ({ id } = await pages.run(change(1)))),
+        await requestsOf(() => pages.run('', id)),
+        await requestsOf(() => pages.run(change(2), id)),
+      ]).toEqual(expected);
     },
   );
 

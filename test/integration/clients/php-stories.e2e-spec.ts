@@ -201,7 +201,8 @@ afterAll(() => Promise.all([website?.stop(), redis?.stop(), kask?.stop()]));
 /** Returns the pages that the visitor sees with each store. */
 async function run({ before = [], during, after = [] }: Story, settings: Settings, slowPage?: Action[]) {
   async function pagesWith(store: Store) {
-    const visitor = new Visitor(website, store, settings);
+    // The steps have to end while the slow page runs. phpredis has no lock by default.
+    const visitor = new Visitor(website, store, { ...settings, lock: !slowPage });
     await visitor.follow(before);
     await (slowPage ? visitor.followBeside(slowPage, during) : visitor.follow(during));
     await visitor.follow([...after, VIEW]);

@@ -128,7 +128,7 @@ describe('the example application', () => {
       expect((await fetch(kask.url(phpSessionKey('example:', id)))).status).toBe(404);
   });
 
-  it('stores a session once, and then reads and renews it on each page', async () => {
+  it('stores a session once, and then locks and renews it on each page', async () => {
     const cookies = new CookieJar();
     async function expectPageToSend(...requests: string[]): Promise<void> {
       const expected = await requestCounts(kask);
@@ -136,10 +136,10 @@ describe('the example application', () => {
       await open(cookies);
       expect(await requestCounts(kask)).toEqual(expected);
     }
-    await expectPageToSend('PUT 201');
-    await expectPageToSend('GET 200', 'PATCH 204');
+    await expectPageToSend('POST 204', 'PUT 201');
+    await expectPageToSend('POST 200', 'PATCH 204');
     await open(cookies, { name: 'Ada' });
-    await expectPageToSend('GET 200', 'PATCH 204');
+    await expectPageToSend('POST 200', 'PATCH 204');
   });
 
   it('answers 503 in an outage, and users stay logged in', async () => {
@@ -152,8 +152,8 @@ describe('the example application', () => {
       setsCookie: false,
     });
     expect((await open(cookies, { logout: '' })).status).toBe(503);
-    // A visitor without a cookie has no data to lose, but cannot log in.
-    expect((await open(new CookieJar())).status).toBe(200);
+    // A visitor without a cookie gets no lock either.
+    expect((await open(new CookieJar())).status).toBe(503);
     expect((await open(new CookieJar(), { name: 'Grace' })).status).toBe(503);
     kask = await start(Number(port));
     expect((await open(cookies)).text).toContain('You are Ada.');
@@ -404,11 +404,12 @@ describe('KaskSessionHandler', () => {
       await expect(runPage(code)).rejects.toThrow('KaskRefused');
     });
 
-    it('keeps a login under a new id whose empty first page is still running, without strict mode', async () => {
-      const login = `(clone $handler)->write(session_id(), '${ADA}');`;
-      expect(await get(phpSessionKey('app:', await runPage(`${NOT_STRICT} session_start(); ${login}`)))).toBe(
-        ADA,
+    it('keeps a login under a new id whose empty first page is still running, without strict mode and lock', async () => {
+      const unlocked = `new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', '${SECRET}', lock: false)`;
+      const newId = await runPage(
+        `session_set_save_handler(${unlocked}); session_start(); $handler->write(session_id(), '${ADA}');`,
       );
+      expect(await get(phpSessionKey('app:', newId))).toBe(ADA);
     });
   });
 
@@ -491,7 +492,7 @@ describe('KaskSessionHandler with a failing server', () => {
 
   beforeAll(async () => {
     server = createServer((request, response) => {
-      requests.push(String(request.method));
+      requests.push(/\/((?:un)?lock)$/.exec(String(request.url))?.[1] ?? String(request.method));
       request.resume();
       const reply = replies.shift() ?? 'silence';
       if (reply === 'reset') request.once('end', () => request.socket.destroy());
@@ -573,36 +574,126 @@ describe('KaskSessionHandler with a failing server', () => {
     expect(requests.join(' ')).toBe(expected);
   });
 
-  it.each([
-    ['session_destroy()', 'GET DELETE DELETE'],
-    ['session_regenerate_id(true)', 'GET DELETE DELETE'],
-    ['$_SESSION = []; session_write_close()', 'GET GET PUT DELETE DELETE'],
-  ])('throws from %s if Kask does not confirm it, after %s', async (logout, expected) => {
+  /** Runs `code` with a session of PHP, and returns its output or the exception. */
+  function runPage(code: string): Promise<string> {
     const script = `require '${CLIENT}/autoload.php';
-        (new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', [Kask\\Signature::None, 's']))->register();
-        session_id('${ID}');
+      $secrets = [Kask\\Signature::None, 's'];
+      (new Kask\\KaskSessionHandler(new Kask\\KaskClient($argv[1]), 'app:', $secrets))->register();
+      session_id('${ID}');
+      try {
         session_start(['use_cookies' => false, 'cache_limiter' => '']);
-        try {
-          ${logout};
-        } catch (Kask\\KaskUnavailable $failure) {
-          echo $failure->status;
-        }`;
+        ${code};
+      } catch (Kask\\KaskException $failure) {
+        echo $failure::class, ' ', $failure->getMessage();
+      }`;
+    return runPhp(['-r', script, handler.url]);
+  }
+
+  it.each([
+    ['session_destroy()', 'lock GET DELETE DELETE unlock'],
+    ['session_regenerate_id(true)', 'lock GET DELETE DELETE unlock'],
+    ['$_SESSION = []; session_destroy()', 'lock DELETE DELETE unlock'],
+    ['$_SESSION = []; session_write_close()', 'lock PUT unlock DELETE DELETE'],
+  ])('throws from %s if Kask does not confirm it, after %s', async (logout, expected) => {
     for (const failure of [unavailable, timeout]) {
-      const reads = expected.match(/^GET GET (?!GET)/) ? [found, found] : [found];
-      [replies, requests] = [[...reads, failure, failure, failure], []];
-      expect(await runPhp(['-r', script, handler.url])).toBe(String(failure.status));
+      const usual: Record<string, Reply> = { lock: found, GET: found, unlock: done };
+      [replies, requests] = [expected.split(' ').map((request) => usual[request] ?? failure), []];
+      expect(await runPage(logout)).toContain(`KaskUnavailable DELETE failed with status ${failure.status}`);
       expect(requests.join(' ')).toBe(expected);
     }
+  });
+
+  const locked: Reply = { status: 423, problem: 'locked' };
+  const lost: Reply = { status: 409, problem: 'lock_lost' };
+  const stored: Reply = { status: 201 };
+  const CHANGE = `$_SESSION['a'] = 2; session_write_close()`;
+
+  it.each<[name: string, code: string, replies: typeof replies, output: RegExp, requests: string]>([
+    [
+      'asks again for a busy lock',
+      '',
+      [locked, retryAfter(1, locked), found, done],
+      /^$/,
+      'lock lock lock PATCH',
+    ],
+    [
+      'unlocks after a lock with an unknown outcome',
+      '',
+      [timeout, timeout, done],
+      /^Kask.KaskUnavailable/,
+      'lock lock unlock',
+    ],
+    [
+      'unlocks after a failed write',
+      CHANGE,
+      [found, timeout, done],
+      /^Kask.KaskUnavailable PUT/,
+      'lock PUT unlock',
+    ],
+    ['ignores a failed unlock', 'session_abort()', [found, timeout, timeout], /^$/, 'lock unlock unlock'],
+    [
+      'asks for an upgrade of a service without locks',
+      '',
+      [wrongPath, wrongPath],
+      /^Kask.KaskProtocolError .*Upgrade Kask, or pass `lock: false`/,
+      'lock unlock',
+    ],
+    [
+      'takes no 404 of a lock for an absent session',
+      '',
+      [absent, done],
+      /^Kask.KaskProtocolError/,
+      'lock unlock',
+    ],
+    ['locks again after a lost lock', CHANGE, [found, lost, found, stored], /^$/, 'lock PUT lock PUT'],
+    [
+      'gives up after a second lost lock',
+      CHANGE,
+      [found, lost, found, lost],
+      /^Kask.KaskNotStored/,
+      'lock PUT lock PUT',
+    ],
+    [
+      'logs out although the read before the delete hangs',
+      'session_destroy()',
+      [found, 'silence', done],
+      /^$/,
+      'lock GET DELETE',
+    ],
+  ])('%s', async (_title, code, given, output, expected) => {
+    replies = given;
+    expect(await runPage(code)).toMatch(output);
+    expect(requests.join(' ')).toBe(expected);
+  });
+
+  it('keeps the token of a lock for its retries, and takes a new one after a lost lock', async () => {
+    const tokens: unknown[] = [];
+    const record = (request: IncomingMessage) => tokens.push(request.headers['kask-lock']);
+    server.on('request', record);
+    replies = [timeout, locked, found, lost, found, stored];
+    await runPage(CHANGE);
+    server.off('request', record);
+    expect(tokens.map((token) => tokens.indexOf(token))).toEqual([0, 0, 0, 0, 4, 4]);
+  });
+
+  it('shows neither the id, the value nor the token in the trace of a locked write', async () => {
+    let token: unknown;
+    server.once('request', (request: IncomingMessage) => (token = request.headers['kask-lock']));
+    replies = [found, timeout, done];
+    const trace = await runPage(`ini_set('zend.exception_ignore_args', '0'); $_SESSION['a'] = 'private';
+      try { session_write_close(); } catch (Kask\\KaskException $failure) { print_r($failure->getTrace()); }`);
+    expect(trace).toContain('[args]');
+    expect(trace).not.toMatch(new RegExp(`${ID}|${phpSessionKey('', ID)}|${String(token)}|private`));
   });
 
   it('puts the session id into no request', async () => {
     const heads: unknown[] = [];
     const record = ({ url, rawHeaders }: IncomingMessage) => heads.push([url, rawHeaders]);
     server.on('request', record);
-    replies = [found, done, found, { status: 201 }, found, overBudget, done, done];
+    replies = [found, done, found, { status: 201 }, overBudget, done, done];
     await call(handler, read, renew, change, ['write', ID, ''], destroy);
     server.off('request', record);
-    expect(requests.join(' ')).toBe('GET PATCH GET PUT GET PUT DELETE DELETE');
+    expect(requests.join(' ')).toBe('GET PATCH GET PUT PUT DELETE DELETE');
     expect(JSON.stringify(heads)).not.toContain(ID);
   });
 
@@ -613,10 +704,10 @@ describe('KaskSessionHandler with a failing server', () => {
     expect(requests.join(' ')).toBe('GET GET GET');
   });
 
-  it('deletes an emptied session if the read before its write fails', async () => {
-    replies = [found, timeout, timeout, done];
+  it('deletes an emptied session if its write fails', async () => {
+    replies = [found, timeout, done];
     expect(await call(handler, read, ['write', ID, ''])).toEqual(['a|i:1;', true]);
-    expect(requests.join(' ')).toBe('GET GET GET DELETE');
+    expect(requests.join(' ')).toBe('GET PUT DELETE');
   });
 
   it.each([done, overBudget])(
@@ -641,7 +732,7 @@ describe('KaskSessionHandler with a failing server', () => {
   });
 
   it('reads a session again after a failed delete, which may have been applied', async () => {
-    replies = [found, timeout, timeout, absent];
+    replies = [found, found, timeout, timeout, absent];
     expect(await call(handler, read, destroy, read)).toEqual(['a|i:1;', unknownOutcome, '']);
   });
 

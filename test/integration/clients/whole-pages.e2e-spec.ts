@@ -55,8 +55,8 @@ const TROUBLES: Record<string, Trouble> = {
   'failing DNS after its read': {
     begin: failDns,
     isInPage: true,
-    // The first page has nothing to read, and so no connection yet.
-    fails: (site, page) => site !== 'Express' && page === 'first page',
+    // MediaWiki's first page has nothing to read, and so no connection yet.
+    fails: (site, page) => site === 'MediaWiki' && page === 'first page',
   },
 };
 
