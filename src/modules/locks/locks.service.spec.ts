@@ -222,6 +222,13 @@ describe('a request', () => {
     expect((await settle(lockedAt)) - releasedAt).toBeLessThanOrEqual(8);
   });
 
+  it('begins its attempts when the one before it has the lock, which another process may release', async () => {
+    const [kask, other] = [startProcess(), startProcess()];
+    const first = kask.ask().then((held) => other.locks.release(held));
+    await settle(Promise.all([first, kask.ask()]));
+    expect(performance.now()).toBeLessThan(100);
+  });
+
   it('is refused at once in a flood on its key, which leaves other keys alone', async () => {
     const kask = startProcess();
     await settle(kask.ask());
