@@ -13,7 +13,7 @@ import { median } from './report.js';
 const ROWS = [10, 1_000];
 const ACTIONS = ['unchanged', 'changed'] as const;
 /** Node.js and Java optimize only code that has run often. */
-const WARM_UP_ROUNDS = 2_000;
+const WARM_UP_ROUNDS = 1_000;
 
 const [baseline, rounds = '300'] = process.argv.slice(2);
 if (!baseline) throw new Error('Usage: tsx bench/php-pages.ts BASELINE_FOLDER [ROUNDS]');
@@ -53,7 +53,7 @@ try {
       const kask = await kaskOnCassandra(runtime, cluster, checkout)(undefined, { storage });
       handlers.push({ client: path.resolve(checkout, 'clients/php'), url: kask.url('') });
     }
-    for (const action of ACTIONS) await measure(handlers, { action, count: WARM_UP_ROUNDS });
+    for (const action of ACTIONS) await measure(handlers.slice(2), { action, count: WARM_UP_ROUNDS });
     for (const rows of ROWS) {
       for (const action of ACTIONS) {
         const [files, phpredis, before, after] = await measure(handlers, { rows, action, count: +rounds });

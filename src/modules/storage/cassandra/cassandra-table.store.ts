@@ -19,7 +19,7 @@ import { KEY_RECORD_KEY } from './statements/statements.js';
 const SCHEMA_READERS = 2;
 
 /**
- * Keeps the key record in a row of its own table, because Kask's role may use no other one, and because
+ * Keeps the key record in a row of its own table, because a site may lack the metadata table, and because
  * TRUNCATE then removes the record with the sessions.
  *
  * The record is read without a second read. Repeated reads of one row would count as confirmed reads, and end
