@@ -585,7 +585,7 @@ components:
     Prefer:
       name: Prefer
       in: header
-      description: '`return=minimal` saves the read, as for a new key.'
+      description: '`return=minimal` saves the read, as for a new key. With `wait=0`, Kask does not wait.'
       schema:
         type: string
 

@@ -56,6 +56,13 @@ describe('the headers', () => {
     expect(put.mock.calls.map(([{ ttlSeconds }]) => ttlSeconds)).toEqual([30]);
   });
 
+  it.each(['wait=0', 'return=minimal, wait=0'])('leave one attempt with Prefer: %s', async (Prefer) => {
+    expect((await new LockClient(Prefer).ask(kask, { ...LONG, Prefer })).status).toBe(204);
+    const list = jest.spyOn(kask.app.get(ClaimStore), 'list');
+    expect((await new LockClient(Prefer).ask(kask, { Prefer })).status).toBe(423);
+    expect(list).toHaveBeenCalledTimes(1);
+  });
+
   it.each(['application/json', 'application/x-www-form-urlencoded'])('ignore the type %s', async (type) => {
     expect((await new LockClient(type).ask(kask, { 'Content-Type': type })).status).toBe(204);
   });

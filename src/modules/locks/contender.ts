@@ -10,6 +10,8 @@ export interface ContenderOptions {
   readonly rows: readonly Row[];
   readonly owner: string;
   readonly leaseSeconds: number;
+  /** Whether a failed attempt is followed by another. */
+  readonly waits: boolean;
   /** Names the slots of this process. No other contender for the same session may use them meanwhile. */
   readonly processId: string;
   /** Returns the version and the present time for a new claim. */
@@ -41,13 +43,13 @@ export class Contender {
 
   /** Makes one attempt, and resolves with whether the client has the lock. */
   async tryLock(): Promise<boolean> {
-    const { rows, context, leaseSeconds } = this.options;
+    const { rows, context, leaseSeconds, waits } = this.options;
     // This list also protects the slot, in which an earlier request to this process may have the lock.
     const rivals = (await listClaims(this.store, rows, context)).filter((each) => this.isAhead(each));
     this.heldSince = rivals.find(({ isWaiting }) => !isWaiting)?.since;
     const mine = rivals.length > 0 ? [] : await this.put({ isWaiting: false, ttlSeconds: leaseSeconds });
     if (mine.length > 0 && (await this.isAlone(mine))) return true;
-    if (!this.isQueued)
+    if (waits && !this.isQueued)
       await this.put({ isWaiting: true, ttlSeconds: WAITING_TTL_SECONDS, since: context.timestamp });
     this.isQueued = true;
     await Promise.all(mine.map((claim) => this.store.remove(claim, context)));

@@ -101,8 +101,8 @@ function startProcess({ tables = ['kask.values'], connections = 4_000 } = {}) {
     settings,
   );
   const request = (key: string) => ({ key, namespace, context: contexts.create() });
-  const ask = async ({ key = 'key', token = `${++tokens}`, leaseSeconds = 3_600 } = {}) => {
-    await locks.acquire(request(key), { token, leaseSeconds }, () => Promise.resolve());
+  const ask = async ({ key = 'key', token = `${++tokens}`, leaseSeconds = 3_600, waits = true } = {}) => {
+    await locks.acquire(request(key), { token, leaseSeconds, waits }, () => Promise.resolve());
     return { key, namespace, token };
   };
   /** Asks until it has the lock, always with the same token. */
@@ -213,6 +213,14 @@ describe('a request', () => {
     expect(store.statements).toBeLessThan(50);
   });
 
+  it('that is not to wait is refused after one read', async () => {
+    const kask = startProcess();
+    await settle(kask.ask());
+    const { statements } = store;
+    await expect(settle(kask.ask({ waits: false }))).rejects.toMatchObject({ hasWaited: true });
+    expect(store.statements).toBe(statements + 1);
+  });
+
   it('tries at once after a release through its own process', async () => {
     const kask = startProcess();
     const first = await settle(kask.ask());
@@ -268,7 +276,7 @@ describe('a request', () => {
 
   it('that fails leaves the lock of its repeat at another process', async () => {
     const [slow, quick] = [startProcess(), startProcess()];
-    const lease = { token: 'same', leaseSeconds: 30 };
+    const lease = { token: 'same', leaseSeconds: 30, waits: true };
     const abandoned = slow.locks.acquire(slow.request('key'), lease, async () => {
       await quick.ask(lease);
       throw PAUSED;

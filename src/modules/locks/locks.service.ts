@@ -28,6 +28,8 @@ export interface Lease {
   /** Chosen by the client, so that it can repeat a request, or release a lock, after a lost response. */
   readonly token: string;
   readonly leaseSeconds: number;
+  /** Whether the request waits while another client has the lock. */
+  readonly waits: boolean;
 }
 
 /** A lock that a client claims to have. */
@@ -58,11 +60,12 @@ export class LocksService implements OnApplicationShutdown {
    */
   async acquire<T>(request: LimitedRequest, lease: Lease, whileLocked: () => Promise<T>): Promise<T> {
     const { arrivedAt, deadline } = request.context;
-    const until = arrivedAt + Math.min(WAIT.ms, (deadline - arrivedAt) * WAIT.share);
+    const until = arrivedAt + (lease.waits ? Math.min(WAIT.ms, (deadline - arrivedAt) * WAIT.share) : 0);
     const contender = new Contender(this.store, {
       rows: await this.repository.findRows(request),
       owner: ownerOf(lease),
       leaseSeconds: lease.leaseSeconds,
+      waits: lease.waits,
       processId: this.processId,
       stamp: () => this.stamp(),
       context: request.context,

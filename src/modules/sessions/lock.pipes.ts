@@ -31,8 +31,10 @@ export class LockingPipe implements PipeTransform<Exchange, Locking> {
     const text = String(headers[LEASE_HEADER] ?? LEASE_SECONDS.default);
     const leaseSeconds = /^\d+$/.test(text) ? Number(text) : NaN;
     if (!(leaseSeconds >= LEASE_SECONDS.min && leaseSeconds <= LEASE_SECONDS.max)) throw BAD_LEASE;
-    // RFC 7240 section 4.2.
-    return { token, leaseSeconds, reads: !/\breturn="?minimal\b/i.test(String(headers.prefer)) };
+    // RFC 7240 sections 4.2 and 4.3.
+    const prefer = String(headers.prefer);
+    const [reads, waits] = [!/\breturn="?minimal\b/i.test(prefer), !/\bwait="?0\b/i.test(prefer)];
+    return { token, leaseSeconds, reads, waits };
   }
 }
 
