@@ -48,7 +48,8 @@ async function overlap(pages: PhpPages, id: string, slow: string, other: string)
   let hasEnded = false;
   const otherResult = pages.run(other, id).finally(() => (hasEnded = true));
   if (pages.kaskUrl) await eventually(async () => expect(hasEnded || (await refusals()) > before).toBe(true));
-  return { slow: await finishSlow(), other: await otherResult };
+  const hasWaited = !hasEnded;
+  return { slow: await finishSlow(), other: await otherResult, hasWaited };
 }
 
 describe("overlapping pages end as with PHP's files:", () => {
@@ -98,6 +99,7 @@ describe("overlapping pages end as with PHP's files:", () => {
       const results = await overlap(pages, (await pages.run(first)).id, slow, other);
       expect([results.slow.error, results.other.error]).toEqual([undefined, undefined]);
       expect((await pages.run('', results.slow.id)).data).toEqual(ends);
+      expect(results.hasWaited).toBe(true);
     }
   });
 });
