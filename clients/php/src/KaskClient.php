@@ -15,7 +15,7 @@ final class KaskClient
     private const TRIES = 2;
     private const CONNECT_TIMEOUT_MS = 1_200;
     private const SUCCESS = ['GET' => 200, 'PUT' => 201, 'POST' => 204, 'PATCH' => 204, 'DELETE' => 204];
-    /** Kask waits about 1.2 s for a lock before it responds. */
+    /** Kask waits about a second for a lock before it responds. */
     private const MIN_LOCK_TIMEOUT_MS = 2_000;
     /** Pause before a retry, unless Kask sends Retry-After. The jitter keeps clients from retrying at the same time. */
     private const PAUSE_MS = 50;
@@ -54,10 +54,10 @@ final class KaskClient
         return self::isMalformed($key) ? null : $this->request('GET', $key, timeoutMs: $timeoutMs)->session();
     }
 
-    /** @internal Takes the lock of a key, and returns its session, unless `$isNew`. Another holder is the problem `locked`. */
-    public function lock(#[SensitiveParameter] string $key, Token $token, int $leaseSeconds, bool $isNew): ?StoredSession
+    /** @internal Takes the lock of a key, and returns its session. Another holder is the problem `locked`. */
+    public function lock(#[SensitiveParameter] string $key, Token $token, int $leaseSeconds, string $prefer): ?StoredSession
     {
-        $headers = ['Kask-Lease' => "$leaseSeconds", 'Content-Length' => '0'] + ($isNew ? ['Prefer' => 'return=minimal'] : []);
+        $headers = array_filter(['Kask-Lease' => "$leaseSeconds", 'Prefer' => $prefer]) + ['Content-Length' => '0'];
         $timeoutMs = max($this->timeoutMs, self::MIN_LOCK_TIMEOUT_MS);
         return $this->request('POST', $key, $headers, token: $token, route: '/lock', timeoutMs: $timeoutMs)->session();
     }
@@ -155,7 +155,8 @@ final class KaskClient
         // The client sends POST only for locks.
         $isRead = $method === 'GET' || $method === 'POST';
         // A proxy may answer 200 with a login page.
-        if ($status === 200 ? $isRead && $response->isValue() : $status === self::SUCCESS[$method]) {
+        $isValue = ($response->headers['content-type'] ?? '') === 'application/octet-stream';
+        if ($status === 200 ? $isRead && $isValue : $status === self::SUCCESS[$method]) {
             return $response;
         }
         $problem = $response->problem();

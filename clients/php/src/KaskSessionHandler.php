@@ -126,7 +126,9 @@ final class KaskSessionHandler implements
         // The next lock, or close(), releases the lock of a rejected id.
         [$this->checked, $this->failure] = [$this->newCopy($id), null];
         try {
-            return $this->newId !== $id && $this->load($this->checked) !== null;
+            $exists = $this->newId !== $id && $this->load($this->checked) !== null;
+            // The page before may have replaced the id at a login. A new cookie would overwrite the one of that login.
+            return $exists || ($this->checked->hasEnded = $this->checked->stored->existedBeforeWait === true);
         } catch (KaskException $failure) {
             // After an exception or `false` PHP would send a new id, and the user would lose the session. read() throws it.
             $this->failure = $failure;
@@ -227,7 +229,7 @@ final class KaskSessionHandler implements
         }
         $value = $isChecked && $this->newId !== $id ? $copy->base : $this->load($copy);
         // A wrapper may not call create_sid(). Strict mode reads a cookie's absent session only if it lacks validateId() too.
-        $copy->isUnused = $value === null && $isStrict && ($_COOKIE[session_name()] ?? null) !== $id;
+        $copy->isUnused = $value === null && $isStrict && ($isChecked || ($_COOKIE[session_name()] ?? null) !== $id);
         $copy->stored->lock->isLeftToPhp = true;
         return $copy;
     }

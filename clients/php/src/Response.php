@@ -13,7 +13,7 @@ final readonly class Response
     /** @param array<string, string> $headers with names in lower case */
     public function __construct(
         public int $status,
-        private array $headers,
+        public array $headers,
         public string $body,
     ) {
     }
@@ -23,11 +23,6 @@ final readonly class Response
     {
         $type = $this->member('type');
         return is_string($type) && preg_match('~/Kask/errors/(\w+)$~D', $type, $name) ? $name[1] : null;
-    }
-
-    public function isValue(): bool
-    {
-        return ($this->headers['content-type'] ?? '') === 'application/octet-stream';
     }
 
     /** Returns the result of a successful read, or null for an absent session. */

@@ -20,6 +20,8 @@ final class SessionCopy
     public bool $isUnused = false;
     public bool $usesLock = false;
     public bool $isDeleted = false;
+    /** Whether the session has ended while the page waited. As with PHP's files, nothing is stored under its id. */
+    public bool $hasEnded = false;
     /** Whether the stored session may differ from the base, because a write has failed or the page has not read it. */
     public bool $isUnknown = false;
     /** Whether another request has deleted or emptied the session. */
@@ -135,7 +137,7 @@ final class SessionCopy
     private function write(#[SensitiveParameter] string $data): bool
     {
         [$this->isUnused, $this->isUnknown] = [false, true];
-        if (($this->usesLock && !$this->stored->lock->isHeld()) || !$this->stored->store($data)) {
+        if (($this->usesLock && !$this->stored->lock->isHeld()) || !($this->hasEnded || $this->stored->store($data))) {
             return false;
         }
         [$this->base, $this->isUnknown] = [$data, false];

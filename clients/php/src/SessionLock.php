@@ -33,23 +33,24 @@ final class SessionLock
     ) {
     }
 
-    /** Waits for the lock, and returns the session. See docs/change/decisions/0034-php-sessions-are-locked.md. */
-    public function acquire(bool $isNew): ?StoredSession
+    /** Returns the session. While another page has the lock, calls `$beforeWait` and waits. Source: ADR 0034. */
+    public function acquire(bool $isNew, #[SensitiveParameter] callable $beforeWait): ?StoredSession
     {
         self::$latest === null ? register_shutdown_function(self::releaseAtShutdown(...)) : self::$latest->release();
-        [self::$latest, $this->pid, $this->isLeftToPhp] = [$this, self::currentPid(), false];
+        [self::$latest, $this->pid, $this->isLeftToPhp] = [$this, ForkDetector::currentPid(), false];
         $token = $this->token = new SensitiveParameterValue(bin2hex(random_bytes(16)));
         $deadlineMs = Connection::nowMs() + 1_000 * $this->waitSeconds;
-        while (true) {
+        for ($prefer = $isNew ? 'return=minimal' : 'wait=0';; $prefer = '') {
             $this->leaseEndsAtMs = Connection::nowMs() + 1_000 * ($this->leaseSeconds - 1);
             try {
-                return $this->kask->lock($this->key, $token, $this->leaseSeconds, $isNew);
+                return $this->kask->lock($this->key, $token, $this->leaseSeconds, $prefer);
             } catch (KaskException $failure) {
                 $pauseMs = max(0, $failure->retryAfterMs ?? 0);
                 if ($failure->problem !== 'locked' || Connection::nowMs() + $pauseMs >= $deadlineMs) {
                     $this->release(self::HURRIED_UNLOCK_MS);
                     throw $failure;
                 }
+                $beforeWait();
                 usleep(1_000 * $pauseMs);
             }
         }
@@ -58,7 +59,7 @@ final class SessionLock
     /** Whether this process has not released its lock. Only Kask knows whether the lease has ended. */
     public function isHeld(): bool
     {
-        return $this->token !== null && $this->pid === self::currentPid();
+        return $this->token !== null && $this->pid === ForkDetector::currentPid();
     }
 
     /** Whether this process is the child of a fork, whose parent has taken the lock. */
@@ -98,10 +99,5 @@ final class SessionLock
         if (session_status() !== PHP_SESSION_ACTIVE || self::$latest?->isLeftToPhp !== true) {
             self::$latest?->release();
         }
-    }
-
-    private static function currentPid(): ?int
-    {
-        return function_exists('getmypid') ? (int) getmypid() : null;
     }
 }

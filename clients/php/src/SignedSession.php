@@ -16,6 +16,8 @@ final class SignedSession
     /** A session expires soon if less than this, and less than half its lifetime, is left. */
     private const SOON_SECONDS = 300;
 
+    /** Whether the session existed when the page began to wait for the lock. Null if it has not waited. */
+    public ?bool $existedBeforeWait = null;
     /** The TTL that was left at the last read. 0 means no expiry. */
     private int $ttlLeftSeconds = 0;
     private bool $hasOldSignature = false;
@@ -38,7 +40,7 @@ final class SignedSession
     /** @param bool $isNew whether the key cannot have a session yet, which saves Kask a read */
     public function lockAndLoad(bool $isNew = false): ?string
     {
-        return $this->verify($this->lock->acquire($isNew));
+        return $this->verify($this->lock->acquire($isNew, fn () => $this->existedBeforeWait ??= $this->load() !== null));
     }
 
     /** Returns false, and stores nothing, if the page has lost its lock. */

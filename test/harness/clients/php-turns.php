@@ -10,12 +10,12 @@ use Kask\KaskSessionHandler;
 
 require __DIR__ . '/../../../clients/php/autoload.php';
 
-/** Runs the actions of a page, and returns what it has read and the id with which it ends. */
+/** Runs the actions of a page. Returns what it has read, the id with which it ends, and whether it has chosen that. */
 function page(string $id, array $actions, string $name = '', int $workMs = 0): array
 {
     session_id($id);
     session_start(['use_cookies' => false, 'use_strict_mode' => true, 'gc_probability' => 0]);
-    $read = $_SESSION;
+    [$read, $firstId] = [$_SESSION, session_id()];
     usleep(1_000 * $workMs);
     foreach ($actions as $action) {
         $id = session_id();
@@ -25,7 +25,7 @@ function page(string $id, array $actions, string $name = '', int $workMs = 0): a
     }
     $id = session_id() ?: $id;
     session_write_close();
-    return ['read' => $read, 'id' => $id];
+    return ['read' => $read, 'id' => $id, 'hasChangedId' => $id !== $firstId];
 }
 
 function act(string $action, string $name): void
@@ -48,10 +48,13 @@ function create(): string
     return page('', ['log-in', 'buy'], 'first')['id'];
 }
 
-/** Returns what the pages have read and left, without their random ids. */
+/**
+ * Returns what the pages have read and left, without their random ids. A page that finds no data and changes no id can
+ * only leave changes in the first session, or in an anonymous one. It gets that one only if it has not waited.
+ */
 function outcome(string $id, array $results): array
 {
-    $describe = fn (array $result): array => [
+    $describe = fn (array $result): array => $result['read'] === [] && !$result['hasChangedId'] ? [] : [
         'read' => $result['read'],
         'keepsId' => $result['id'] === $id,
         'leaves' => page($result['id'], ['abort'])['read'],

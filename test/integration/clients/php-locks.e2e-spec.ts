@@ -41,13 +41,17 @@ async function isLocked(id: string): Promise<boolean> {
   return status === 423;
 }
 
-/** Runs `other` while `slow` has the session open, and lets `slow` go on once `other` waits or has ended. */
+/**
+ * Runs `other` while `slow` has the session open, and lets `slow` go on once `other` has ended or waits. Its
+ * first refusal precedes the wait.
+ */
 async function overlap(pages: PhpPages, id: string, slow: string, other: string) {
   const refusals = async () => (await requestCounts(kask))['POST 423'] ?? 0;
   const [finishSlow, before] = [await pages.open(slow, id), await refusals()];
   let hasEnded = false;
   const otherResult = pages.run(other, id).finally(() => (hasEnded = true));
-  if (pages.kaskUrl) await eventually(async () => expect(hasEnded || (await refusals()) > before).toBe(true));
+  if (pages.kaskUrl)
+    await eventually(async () => expect(hasEnded || (await refusals()) > before + 1).toBe(true));
   const hasWaited = !hasEnded;
   return { slow: await finishSlow(), other: await otherResult, hasWaited };
 }
@@ -101,6 +105,43 @@ describe("overlapping pages end as with PHP's files:", () => {
       expect((await pages.run('', results.slow.id)).data).toEqual(ends);
       expect(results.hasWaited).toBe(true);
     }
+  });
+});
+
+describe('a page that waits', () => {
+  const LOG_IN = `session_regenerate_id(true); $s['user'] = 'Grace'`;
+
+  it('behind a login keeps its id, as with files, so that no new cookie replaces that of the login', async () => {
+    const pages = inKask();
+    const { id } = await pages.run(ADA);
+    const { slow, other } = await overlap(pages, id, LOG_IN, BUY);
+    expect(other).toEqual({ id, data: { cart: ['pen'] } });
+    expect([await dataOf(slow.id), await isLocked(id)]).toEqual([{ user: 'Grace' }, false]);
+  });
+
+  it.each([BUY, ''])('stores nothing under an id that was deleted meanwhile, after `%s`', async (code) => {
+    const pages = inKask();
+    const { id } = await pages.run(ADA);
+    const remove = `(new Kask\\KaskClient('${kask.url('')}'))->delete('${phpSessionKey('app:', id)}')`;
+    const { other } = await overlap(pages, id, `${remove}; session_abort()`, code);
+    expect([other.id, other.error, (await fetch(urlOf(id))).status]).toEqual([id, undefined, 404]);
+  });
+
+  it('behind a logout can log in under a new id', async () => {
+    const pages = inKask();
+    const { other } = await overlap(pages, (await pages.run(ADA)).id, 'session_destroy()', LOG_IN);
+    expect(await dataOf(other.id)).toEqual({ user: 'Grace' });
+  });
+
+  it('for the lock of an unknown id still rejects that id', async () => {
+    const id = randomUUID();
+    const request = { method: 'POST', headers: { 'Kask-Lock': randomUUID() } };
+    await fetch(`${urlOf(id)}/lock`, request);
+    const before = (await requestCounts(kask))['POST 423'] ?? 0;
+    const page = inKask().run(ADA, id);
+    await eventually(async () => expect((await requestCounts(kask))['POST 423']).toBeGreaterThan(before));
+    await fetch(`${urlOf(id)}/unlock`, request);
+    expect((await page).id).not.toBe(id);
   });
 });
 

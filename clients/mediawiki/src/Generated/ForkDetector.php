@@ -60,7 +60,7 @@ final class ForkDetector
         return self::currentPid() !== $this->pid;
     }
 
-    private static function currentPid(): ?int
+    public static function currentPid(): ?int
     {
         // Some hosting providers disable this function.
         return function_exists('getmypid') ? getmypid() : null;
