@@ -128,7 +128,8 @@ final class KaskSessionHandler implements
         try {
             $exists = $this->newId !== $id && $this->load($this->checked) !== null;
             // The page before may have replaced the id at a login. A new cookie would overwrite the one of that login.
-            return $exists || ($this->checked->hasEnded = $this->checked->stored->existedBeforeWait === true);
+            $this->checked->hasEnded = !$exists && $this->checked->stored->existedBeforeWait;
+            return $exists || $this->checked->hasEnded;
         } catch (KaskException $failure) {
             // After an exception or `false` PHP would send a new id, and the user would lose the session. read() throws it.
             $this->failure = $failure;
@@ -140,14 +141,12 @@ final class KaskSessionHandler implements
     public function read(#[SensitiveParameter] string $id): string
     {
         $copy = $this->isStarting($id) ? $this->start($id) : $this->readDirectly($id);
-        // Without a lock, write() has to take a session that has expired during the page for a deleted one.
-        if (!$copy->usesLock && $copy === $this->copyOf($id) && $copy->stored->expiresSoon()) {
-            $this->updateTimestamp($id, (string) $copy->base);
-        }
+        // A session that expires during the page would look like a logout.
+        $copy->stored->renewIfExpiresSoon();
         return $copy->base ?? '';
     }
 
-    /** @throws KaskException if the session is not stored, unless another request has logged it out */
+    /** @throws KaskException if the session is not stored, unless a logout has ended it within the lease */
     public function write(#[SensitiveParameter] string $id, #[SensitiveParameter] string $data): bool
     {
         ($this->copyOf($id) ?? $this->copyForUnreadId($id, $data))->save($data);
@@ -190,8 +189,7 @@ final class KaskSessionHandler implements
     {
         $this->checked?->stored->lock->release();
         $this->started?->stored->lock->release();
-        $this->checked = null;
-        $this->isOpening = false;
+        [$this->checked, $this->isOpening] = [null, false];
         HandlerWatch::recordClose($this);
         return true;
     }
@@ -224,7 +222,7 @@ final class KaskSessionHandler implements
             throw $this->failure;
         }
         // Only session_regenerate_id() reads an id that validateId() has rejected. Without strict mode, any new id counts.
-        if ($old !== null && ($isChecked ? $copy->base === null : $this->newId === $id && !$isStrict)) {
+        if ($old !== null && !$copy->hasEnded && ($isChecked ? $copy->base === null : $this->newId === $id && !$isStrict)) {
             $copy->inheritFrom($old, readsAgain: $isChecked);
         }
         $value = $isChecked && $this->newId !== $id ? $copy->base : $this->load($copy);

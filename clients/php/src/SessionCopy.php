@@ -76,7 +76,7 @@ final class SessionCopy
                 $this->compareWith($this->stored->load(self::CHECK_BEFORE_DELETE_MS), $this->usesLock);
             }
         } catch (KaskException) {
-            $this->isOutdated = $this->isOutdated || $this->hasOutlastedLease();
+            $this->isOutdated = $this->isOutdated || Connection::nowMs() >= $this->stored->lock->leaseEndsAtMs;
         }
     }
 
@@ -85,7 +85,7 @@ final class SessionCopy
     {
         if ($readsAgain && !$old->isDeleted && !self::isEmpty($old->base)) {
             // If the page has released its lock in time, later pages were free to change the old session.
-            $old->compareWith($old->stored->load(), $old->hasOutlastedLease());
+            $old->compareWith($old->stored->load(), Connection::nowMs() >= $old->stored->lock->leaseEndsAtMs);
         }
         [$this->isLoggedOut, $this->isOutdated] = [$old->isLoggedOut, $old->isOutdated];
     }
@@ -103,9 +103,10 @@ final class SessionCopy
             return;
         }
         $mayBeClosed = $this->base === null && !$this->isUnused;
-        // A page that has lost its lock can take another turn, if the session is still what it has read.
-        $this->isOutdated = $this->isOutdated
-            || !($this->write($data) || ($this->stored->lockAndLoad() === $this->base && $this->write($data)));
+        if (!$this->isOutdated && !$this->write($data)) {
+            // A page that has lost its lock can take another turn, if the session is still what it has read.
+            $this->isOutdated = $this->stored->lockAndLoad() !== $this->base || !$this->write($data);
+        }
         if ($this->isOutdated) {
             $this->stored->lock->release();
             throw new KaskNotStored('The page has outlasted its lock (leaseSeconds), and the session has changed');
@@ -149,10 +150,5 @@ final class SessionCopy
         $isEnded = $current === null ? $this->base !== null : self::isEmpty($current) && !self::isEmpty($this->base);
         $this->isLoggedOut = $this->isLoggedOut || $isEnded;
         $this->isOutdated = $this->isOutdated || ($mustMatch && $current !== $this->base);
-    }
-
-    private function hasOutlastedLease(): bool
-    {
-        return $this->usesLock && Connection::nowMs() >= $this->stored->lock->leaseEndsAtMs;
     }
 }

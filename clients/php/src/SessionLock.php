@@ -19,8 +19,8 @@ final class SessionLock
 
     /** Whether the page's own code runs. PHP then closes the session, even after a fatal error. */
     public bool $isLeftToPhp = false;
-    /** The earliest end of the lease, as by Connection::nowMs(). Kask counts it in whole seconds. */
-    public int $leaseEndsAtMs = 0;
+    /** The earliest end of the lease, if there is one, as by Connection::nowMs(). Kask counts it in whole seconds. */
+    public int $leaseEndsAtMs = PHP_INT_MAX;
     /** Null after the release. */
     private ?SensitiveParameterValue $token = null;
     private ?int $pid = null;
@@ -39,14 +39,14 @@ final class SessionLock
         self::$latest === null ? register_shutdown_function(self::releaseAtShutdown(...)) : self::$latest->release();
         [self::$latest, $this->pid, $this->isLeftToPhp] = [$this, ForkDetector::currentPid(), false];
         $token = $this->token = new SensitiveParameterValue(bin2hex(random_bytes(16)));
-        $deadlineMs = Connection::nowMs() + 1_000 * $this->waitSeconds;
-        for ($prefer = $isNew ? 'return=minimal' : 'wait=0';; $prefer = '') {
+        $untilMs = Connection::nowMs() + 1_000 * $this->waitSeconds;
+        for ($prefer = $isNew ? 'return=minimal' : 'wait=0'; true; $prefer = '') {
             $this->leaseEndsAtMs = Connection::nowMs() + 1_000 * ($this->leaseSeconds - 1);
             try {
                 return $this->kask->lock($this->key, $token, $this->leaseSeconds, $prefer);
             } catch (KaskException $failure) {
                 $pauseMs = max(0, $failure->retryAfterMs ?? 0);
-                if ($failure->problem !== 'locked' || Connection::nowMs() + $pauseMs >= $deadlineMs) {
+                if ($failure->problem !== 'locked' || ($prefer === '' && Connection::nowMs() + $pauseMs >= $untilMs)) {
                     $this->release(self::HURRIED_UNLOCK_MS);
                     throw $failure;
                 }

@@ -40,7 +40,8 @@ final class SignedSession
     /** @param bool $isNew whether the key cannot have a session yet, which saves Kask a read */
     public function lockAndLoad(bool $isNew = false): ?string
     {
-        return $this->verify($this->lock->acquire($isNew, fn () => $this->existedBeforeWait ??= $this->load() !== null));
+        $beforeWait = fn (): bool => $this->existedBeforeWait ??= $this->load() !== null;
+        return $this->verify($this->lock->acquire($isNew, $beforeWait));
     }
 
     /** Returns false, and stores nothing, if the page has lost its lock. */
@@ -59,9 +60,9 @@ final class SignedSession
                     $this->kask->touch($this->key, $this->lifetimeSeconds(), $token));
             }
             // A new signature needs a write. Without a lock, a second read makes it unlikely to overwrite a change.
-            $value = $this->load();
+            [$ttlAtStartSeconds, $value] = [$this->ttlLeftSeconds, $this->load()];
             // Without this limit, servers that differ in their first secret would write the session on every page.
-            if ($value !== null && $this->ttlLeftSeconds <= self::SIGN_AGAIN_BELOW * $this->lifetimeSeconds()) {
+            if ($value !== null && $ttlAtStartSeconds <= self::SIGN_AGAIN_BELOW * $this->lifetimeSeconds()) {
                 $this->store($value);
             }
             return $value !== null;
@@ -75,9 +76,16 @@ final class SignedSession
         $this->lock->releaseWith(fn ($token) => $this->kask->delete($this->key, $final, $token));
     }
 
-    public function expiresSoon(): bool
+    /** Keeps the lock. */
+    public function renewIfExpiresSoon(): void
     {
-        return ($this->ttlLeftSeconds ?: INF) < min(self::SOON_SECONDS, $this->lifetimeSeconds() / 2);
+        try {
+            if (($this->ttlLeftSeconds ?: INF) < min(self::SOON_SECONDS, $this->lifetimeSeconds() / 2)) {
+                $this->kask->touch($this->key, $this->lifetimeSeconds());
+            }
+        } catch (KaskException) {
+            // The end of the page renews the session too.
+        }
     }
 
     private function lifetimeSeconds(): int

@@ -89,9 +89,9 @@ export class PhpPages {
     return (await this.start('', code, id)).finish;
   }
 
-  /** Returns when the page has run `code`, with the id that PHP's session then has. */
-  pauseAfter(code: string, id: string): Promise<PausedPage> {
-    return this.start(code, '', id);
+  /** Returns when the page has run `code`, with the id of PHP's session. `rest` runs after the pause. */
+  pauseAfter(code: string, id: string, rest = ''): Promise<PausedPage> {
+    return this.start(code, rest, id);
   }
 
   private async start(before: string, after: string, id: string): Promise<PausedPage> {

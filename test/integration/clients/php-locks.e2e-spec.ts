@@ -33,6 +33,10 @@ const inKask = (framework = plainPhp(), options = LONG_LEASE) =>
 const urlOf = (id: string) => kask.url(phpSessionKey('app:', id));
 const dataOf = async (id: string, framework?: Framework) => (await inKask(framework).run('', id)).data;
 
+const refusals = async () => (await requestCounts(kask))['POST 423'] ?? 0;
+const untilWaiting = (before: number) =>
+  eventually(async () => expect(await refusals()).toBeGreaterThan(before + 1));
+
 async function isLocked(id: string): Promise<boolean> {
   const request = { method: 'POST', headers: { 'Kask-Lock': randomUUID() } };
   const { status } = await fetch(`${urlOf(id)}/lock`, request);
@@ -46,7 +50,6 @@ async function isLocked(id: string): Promise<boolean> {
  * first refusal precedes the wait.
  */
 async function overlap(pages: PhpPages, id: string, slow: string, other: string) {
-  const refusals = async () => (await requestCounts(kask))['POST 423'] ?? 0;
   const [finishSlow, before] = [await pages.open(slow, id), await refusals()];
   let hasEnded = false;
   const otherResult = pages.run(other, id).finally(() => (hasEnded = true));
@@ -133,13 +136,35 @@ describe('a page that waits', () => {
     expect(await dataOf(other.id)).toEqual({ user: 'Grace' });
   });
 
+  it('behind a logout can log in after its second session_start()', async () => {
+    const pages = inKask();
+    const { id } = await pages.run(ADA);
+    const again = await pages.pauseAfter('session_write_close()', id, `session_start(); ${LOG_IN}`);
+    const logOut = await pages.open('session_destroy()', id);
+    const before = await refusals();
+    const result = again.finish();
+    await untilWaiting(before);
+    await logOut();
+    expect(await dataOf((await result).id)).toEqual({ user: 'Grace' });
+  });
+
+  it('with lockWaitSeconds: 0 still waits for a release that is on its way', async () => {
+    const { id } = await inKask().run(ADA);
+    const finish = await inKask().open('', id);
+    const start = { ...plainPhp(), open: '$handler->register(); session_id($id);' };
+    const before = await refusals();
+    await inKask(start, 'lockWaitSeconds: 0').run('session_start()', id);
+    expect((await refusals()) - before).toBe(2);
+    await finish();
+  });
+
   it('for the lock of an unknown id still rejects that id', async () => {
     const id = randomUUID();
     const request = { method: 'POST', headers: { 'Kask-Lock': randomUUID() } };
     await fetch(`${urlOf(id)}/lock`, request);
-    const before = (await requestCounts(kask))['POST 423'] ?? 0;
+    const before = await refusals();
     const page = inKask().run(ADA, id);
-    await eventually(async () => expect((await requestCounts(kask))['POST 423']).toBeGreaterThan(before));
+    await untilWaiting(before);
     await fetch(`${urlOf(id)}/unlock`, request);
     expect((await page).id).not.toBe(id);
   });
@@ -298,6 +323,18 @@ describe('the lock', () => {
     expect((await inKask().run(create)).error).toMatch(/^ValueError: The option leaseSeconds/);
   });
 });
+
+it.each(['true', 'false'])(
+  'a session that is about to expire is renewed first, so that session_regenerate_id(%s) keeps it',
+  async (deletes) => {
+    const { id } = await inKask().run(ADA);
+    await fetch(urlOf(id), { method: 'PATCH', headers: { 'Kask-TTL': '200' } });
+    const finish = await inKask().open(`session_regenerate_id(${deletes})`, id);
+    expect(Number((await fetch(urlOf(id))).headers.get('kask-ttl'))).toBeGreaterThan(200);
+    expect(await isLocked(id)).toBe(true);
+    expect(await dataOf((await finish()).id)).toEqual({ user: 'Ada' });
+  },
+);
 
 describe('a page that outlasts its lease', () => {
   /** Returns the error of the slow page, and the data under its last id. */

@@ -134,8 +134,8 @@ describe('a session at the end of its lifetime', () => {
     const pages = inKask(plainPhp());
     async function afterExpiry(isLoggedOut: boolean): Promise<unknown> {
       const { id } = await pages.run(SHOP);
-      await setTtl(id, 4);
       const finish = await pages.open(BOOK, id);
+      await setTtl(id, 1);
       await eventually(async () => expect((await fetch(urlOf(id))).status).toBe(404));
       if (isLoggedOut) await fetch(urlOf(id), { method: 'DELETE', headers: { 'Kask-Final': 'true' } });
       await finish();

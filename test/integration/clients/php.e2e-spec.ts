@@ -612,9 +612,9 @@ describe('KaskSessionHandler with a failing server', () => {
     [
       'asks again for a busy lock',
       '',
-      [locked, retryAfter(1, locked), found, done],
+      [locked, found, retryAfter(1, locked), found, done],
       /^$/,
-      'lock lock lock PATCH',
+      'lock GET lock lock PATCH',
     ],
     [
       'unlocks after a lock with an unknown outcome',
@@ -670,10 +670,10 @@ describe('KaskSessionHandler with a failing server', () => {
     const tokens: unknown[] = [];
     const record = (request: IncomingMessage) => tokens.push(request.headers['kask-lock']);
     server.on('request', record);
-    replies = [timeout, locked, found, lost, found, stored];
+    replies = [timeout, locked, found, found, lost, found, stored];
     await runPage(CHANGE);
     server.off('request', record);
-    expect(tokens.map((token) => tokens.indexOf(token))).toEqual([0, 0, 0, 0, 4, 4]);
+    expect(tokens.map((token) => tokens.indexOf(token))).toEqual([0, 0, 2, 0, 0, 5, 5]);
   });
 
   it('shows neither the id, the value nor the token in the trace of a locked write', async () => {
