@@ -311,8 +311,8 @@ paths:
       operationId: lockSession
       summary: Takes the lock of a key, and returns its value
       description: >-
-        Needs the permissions `read` and `write`. Kask waits for up to a second if another client has the lock. The request can
-        be repeated with the same token, which also starts the lease again. A lock delays only other requests for the lock.
+        Needs the permissions `read` and `write`. Kask waits for up to a second if another client has the lock. After a lost
+        response, repeat the request with the same token. That takes the lock anew, so use the value that it returns. A lock delays only other requests for the lock.
       tags: [sessions]
       x-monitor: false
       parameters:
@@ -570,7 +570,7 @@ components:
     HeldLock:
       name: Kask-Lock
       in: header
-      description: Releases the lock with this token, even if the request fails. A value is stored only if the token still has the lock.
+      description: Releases the lock with this token, even after an error other than 401 or 403. A value is stored only if the token still has the lock.
       schema:
         $ref: '#/components/schemas/LockToken'
     KaskLease:
@@ -925,7 +925,7 @@ components:
                     enum: ['Service unavailable']
     LockUnavailable:
       description: >-
-        A request with a lock can also get the first of these types: Cassandra lacks the metadata table, or Kask may not use it.
+        With a lock, `table_missing` means that Cassandra lacks the metadata table, or that Kask may not use it.
       headers:
         Retry-After:
           $ref: '#/components/headers/RetryAfter'

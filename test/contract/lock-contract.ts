@@ -146,6 +146,7 @@ export function lockContract(processes: () => readonly [Service, Service]): void
     });
   });
 
+  // Clocks order a delete and a lock, so both go through the same process here.
   describe('a write under a lock', () => {
     it.each(['false', 'true'])(
       'does not undo a delete since the lock, with Kask-Final: %s',

@@ -45,7 +45,7 @@ export class Contender {
   async tryLock(): Promise<boolean> {
     const { rows, context, leaseSeconds, waits } = this.options;
     // This list also protects the slot, in which an earlier request to this process may have the lock.
-    const rivals = (await listClaims(this.store, rows, context)).filter((each) => this.isAhead(each));
+    const rivals = this.findRivals(await listClaims(this.store, rows, context));
     this.heldSince = rivals.find(({ isWaiting }) => !isWaiting)?.since;
     const mine = rivals.length > 0 ? [] : await this.put({ isWaiting: false, ttlSeconds: leaseSeconds });
     if (mine.length > 0 && (await this.isAlone(mine))) return true;
@@ -57,10 +57,16 @@ export class Contender {
     return false;
   }
 
-  /** Whether a claim belongs to another client that has the lock, or has waited longer. */
-  private isAhead({ owner, isWaiting, since }: Claim): boolean {
+  /**
+   * Returns the claims of other clients that have the lock, or have waited longer. A client that repeats its
+   * request after a lost response has the lock already, so no waiting client can go first.
+   */
+  private findRivals(claims: readonly Claim[]): Claim[] {
     const { owner: me, context } = this.options;
-    return owner !== me && (!isWaiting || (since - context.timestamp || (owner < me ? -1 : 1)) < 0);
+    const isRepeat = claims.some(({ owner, isWaiting }) => owner === me && !isWaiting);
+    const isEarlier = ({ since, owner }: Claim): boolean =>
+      since < context.timestamp || (since === context.timestamp && owner < me);
+    return claims.filter((each) => each.owner !== me && (!each.isWaiting || (!isRepeat && isEarlier(each))));
   }
 
   /**

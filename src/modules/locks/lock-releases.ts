@@ -8,6 +8,11 @@ import { StorageError } from '../storage/storage-error.js';
 const MAX_AGE_MS = 30_000;
 /** The most failed releases that are kept. The lock of a further one lasts until its lease ends. */
 const MAX_FAILED = 10_000;
+/**
+ * The most releases that run or wait for a slot; a further one counts as failed. Pending deletes wait in the
+ * same queue, and must not find it long.
+ */
+const MAX_RUNNING = 256;
 /** How many failed releases are repeated at once, and the pause after a round in which one has failed. */
 const ROUND = { releases: 32, pauseMs: 100 };
 
@@ -19,7 +24,7 @@ interface Release {
 
 /**
  * Removes claims, and repeats that after a failure of the storage, so that no client waits for a lease to end
- * after a short pause. Releases are never shed: in an overload, each lost one would make clients wait
+ * after a short pause. Releases are not shed: in an overload, each lost one would make clients wait
  * and poll.
  */
 @Injectable()
@@ -51,6 +56,8 @@ export class LockReleases {
   private async attempt(release: Release): Promise<void> {
     this.running++;
     try {
+      if (this.running > MAX_RUNNING)
+        throw new StorageError('unavailable', 'too many locks are being released');
       await this.shedding.runRepeat('inUse', () => release.remove(this.contexts.create()));
     } catch (error) {
       if (error instanceof StorageError && this.failed.length < MAX_FAILED) this.failed.push(release);

@@ -274,6 +274,15 @@ describe('a request', () => {
     await expect(settle(kask.ask())).resolves.toBeDefined();
   });
 
+  it('that is repeated by the holder does not wait behind other clients', async () => {
+    const [near, far] = [startProcess(), startProcess()];
+    const held = await settle(near.ask());
+    const waiting = far.ask().catch(() => undefined);
+    await jest.advanceTimersByTimeAsync(50);
+    await expect(settle(near.ask({ ...held, waits: false }))).resolves.toEqual(held);
+    await settle(waiting);
+  });
+
   it('that fails leaves the lock of its repeat at another process', async () => {
     const [slow, quick] = [startProcess(), startProcess()];
     const lease = { token: 'same', leaseSeconds: 30, waits: true };
@@ -298,6 +307,14 @@ describe('a write', () => {
     await expect(settle(kask.locks.verify(kask.request('key'), held))).rejects.toThrow(LockLostError);
   });
 
+  it('learns from a second check that its lock has been released', async () => {
+    const kask = startProcess();
+    const held = await settle(kask.ask());
+    const { lock } = await settle(kask.locks.verify(kask.request('key'), held));
+    await settle(kask.locks.release(held));
+    await expect(settle(lock!.verifyAgain())).rejects.toThrow(LockLostError);
+  });
+
   it('is refused for a client that only waits', async () => {
     const kask = startProcess();
     await settle(kask.ask());
@@ -318,6 +335,20 @@ describe('a failed release', () => {
     await jest.advanceTimersByTimeAsync(20_000);
     store.isDown = false;
     await expect(settle(startProcess().ask())).resolves.toBeDefined();
+  });
+
+  it('waits outside the queue of pending deletes while the storage hangs', async () => {
+    const kask = startProcess();
+    const held = await settle(kask.ask());
+    const queued = jest.spyOn(kask.shedding, 'runRepeat');
+    store.fate = () => ({ beforeMs: 2_000, afterMs: 0 });
+    for (let i = 0; i < 1_000; i++)
+      kask.locks.releaseInBackground({ key: `${i}`, namespace, token: 'token' });
+    kask.locks.releaseInBackground(held);
+    await jest.advanceTimersByTimeAsync(1_000);
+    expect(queued).toHaveBeenCalledTimes(256);
+    store.fate = () => ({ beforeMs: 1, afterMs: 1 });
+    await settle(kask.lock());
   });
 
   it('costs a bounded number of statements in an outage, and is given up after 30 seconds', async () => {

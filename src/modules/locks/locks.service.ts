@@ -93,7 +93,8 @@ export class LocksService implements OnApplicationShutdown {
     const claim = lock.claims.find(({ isWaiting, ttlSeconds }) => !isWaiting && ttlSeconds > 1);
     if (!claim) throw new LockLostError();
     const deadline = Math.min(request.context.deadline, askedAt + (claim.ttlSeconds - 1) * 1_000);
-    return { ...request, context: { ...request.context, deadline }, lockedAt: claim.since };
+    const writeLock = { takenAt: claim.since, verifyAgain: () => this.verify(request, lock) };
+    return { ...request, context: { ...request.context, deadline }, lock: writeLock };
   }
 
   /** Resolves also if the token has no lock. After a StorageError, the release is repeated. */
