@@ -128,7 +128,7 @@ final class KaskSessionHandler implements
         try {
             $exists = $this->newId !== $id && $this->load($this->checked) !== null;
             // The page before may have replaced the id at a login. A new cookie would overwrite the one of that login.
-            $this->checked->hasEnded = !$exists && $this->checked->stored->existedBeforeWait;
+            $this->checked->hasEnded = !$exists && $this->checked->stored->existedAtArrival;
             return $exists || $this->checked->hasEnded;
         } catch (KaskException $failure) {
             // After an exception or `false` PHP would send a new id, and the user would lose the session. read() throws it.

@@ -39,8 +39,8 @@ final class SessionLock
         self::$latest === null ? register_shutdown_function(self::releaseAtShutdown(...)) : self::$latest->release();
         [self::$latest, $this->pid, $this->isLeftToPhp] = [$this, ForkDetector::currentPid(), false];
         $token = $this->token = new SensitiveParameterValue(bin2hex(random_bytes(16)));
-        $untilMs = Connection::nowMs() + 1_000 * $this->waitSeconds;
-        for ($prefer = $isNew ? 'return=minimal' : 'wait=0'; true; $prefer = '') {
+        [$untilMs, $prefer] = [Connection::nowMs() + 1_000 * $this->waitSeconds, $isNew ? 'return=minimal' : 'wait=0'];
+        while (true) {
             $this->leaseEndsAtMs = Connection::nowMs() + 1_000 * ($this->leaseSeconds - 1);
             try {
                 return $this->kask->lock($this->key, $token, $this->leaseSeconds, $prefer);
@@ -51,6 +51,7 @@ final class SessionLock
                     throw $failure;
                 }
                 $beforeWait();
+                $prefer = '';
                 usleep(1_000 * $pauseMs);
             }
         }

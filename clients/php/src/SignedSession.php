@@ -17,7 +17,7 @@ final class SignedSession
     private const SOON_SECONDS = 300;
 
     /** Whether the session existed when the page began to wait for the lock. Null if it has not waited. */
-    public ?bool $existedBeforeWait = null;
+    public ?bool $existedAtArrival = null;
     /** The TTL that was left at the last read. 0 means no expiry. */
     private int $ttlLeftSeconds = 0;
     private bool $hasOldSignature = false;
@@ -40,8 +40,7 @@ final class SignedSession
     /** @param bool $isNew whether the key cannot have a session yet, which saves Kask a read */
     public function lockAndLoad(bool $isNew = false): ?string
     {
-        $beforeWait = fn (): bool => $this->existedBeforeWait ??= $this->load() !== null;
-        return $this->verify($this->lock->acquire($isNew, $beforeWait));
+        return $this->verify($this->lock->acquire($isNew, fn () => $this->existedAtArrival ??= $this->load() !== null));
     }
 
     /** Returns false, and stores nothing, if the page has lost its lock. */
