@@ -16,7 +16,7 @@ import { type Handler, PhpSite } from './php-site.js';
 import { median } from './report.js';
 
 const WORK_MS = 20;
-const BURSTS = { sizes: [2, 4, 8], rounds: 30, warmUpRounds: 150 };
+const BURSTS = { sizes: [2, 4, 8], rounds: 30, warmUpRounds: 400 };
 /** Each user has two tabs that poll. */
 const LOAD = { users: 8, tabs: 2, thinkMs: 200, beforeMs: 1_000, afterMs: 4_000 };
 const PAUSE_MS = 2_000;
@@ -124,7 +124,7 @@ const TROUBLES: Record<string, (deployment: Deployment) => Promise<unknown>> = {
 
 const [site, cluster, runtime] = await Promise.all([
   PhpSite.start(LOAD.users * LOAD.tabs),
-  startCassandra({ [DATACENTER]: 3 }, { optimizes: false }),
+  startCassandra({ [DATACENTER]: 3 }),
   imageRuntime(),
 ]);
 try {
