@@ -140,10 +140,7 @@ final class KaskSessionHandler implements
     /** @throws KaskException if Kask fails, or the page gets no lock in time */
     public function read(#[SensitiveParameter] string $id): string
     {
-        $copy = $this->isStarting($id) ? $this->start($id) : $this->readDirectly($id);
-        // A session that expires during the page would look like a logout.
-        $copy->stored->renewIfExpiresSoon();
-        return $copy->base ?? '';
+        return ($this->isStarting($id) ? $this->start($id) : $this->readDirectly($id))->base ?? '';
     }
 
     /** @throws KaskException if the session is not stored, unless a logout has ended it within the lease */
@@ -245,7 +242,12 @@ final class KaskSessionHandler implements
         $copy = $this->newCopy($id);
         $copy->base = $copy->stored->load();
         // PHP's session keeps the copy with which it has started.
-        return self::isActive($id) && $this->started?->id === $id ? $copy : $this->remember($copy);
+        $isStarted = self::isActive($id) && $this->started?->id === $id;
+        // Laravel's logout leaves the key open, so write() would take an expiry during the page for a logout.
+        if (!$isStarted && $this->remember($copy)->stored->expiresSoon()) {
+            $this->updateTimestamp($id, (string) $copy->base);
+        }
+        return $copy;
     }
 
     /** Laravel changes the id without a call of the handler, and then writes the data that it has read under the old id. */

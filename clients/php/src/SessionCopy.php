@@ -72,11 +72,15 @@ final class SessionCopy
     public function checkBeforeDelete(): void
     {
         try {
-            if (!self::isEmpty($this->base)) {
-                $this->compareWith($this->stored->load(self::CHECK_BEFORE_DELETE_MS), $this->usesLock);
+            $current = self::isEmpty($this->base) ? $this->base : $this->stored->load(self::CHECK_BEFORE_DELETE_MS);
+            // Only a write tells an expiry from a logout, after which Kask ignores the write of the lock's holder.
+            if ($current === null && $this->usesLock && $this->stored->expiresSoon() && $this->write("$this->base")) {
+                $current = $this->stored->load(self::CHECK_BEFORE_DELETE_MS);
             }
+            $this->compareWith($current, $this->usesLock);
         } catch (KaskException) {
-            $this->isOutdated = $this->isOutdated || Connection::nowMs() >= $this->stored->lock->leaseEndsAtMs;
+            $this->isOutdated = $this->isOutdated || Connection::nowMs() >= $this->stored->lock->leaseEndsAtMs
+                || ($this->usesLock && !$this->stored->lock->isHeld());
         }
     }
 
@@ -92,7 +96,8 @@ final class SessionCopy
 
     private function saveData(#[SensitiveParameter] string $data): void
     {
-        if ($data === $this->base && !$this->isUnknown) {
+        $mayHaveExpired = $this->stored->lock->isHeld() && $this->stored->expiresSoon();
+        if ($data === $this->base && !$this->isUnknown && !$mayHaveExpired) {
             $this->isLoggedOut = !$this->stored->renew() || $this->isLoggedOut;
             return;
         }

@@ -18,7 +18,7 @@ final class SignedSession
 
     /** Whether the session existed when the page began to wait for the lock. Null if it has not waited. */
     public ?bool $existedAtArrival = null;
-    /** The TTL that was left at the last read. 0 means no expiry. */
+    /** The TTL that was left when the session was last found. 0 means no expiry. */
     private int $ttlLeftSeconds = 0;
     private bool $hasOldSignature = false;
 
@@ -75,16 +75,9 @@ final class SignedSession
         $this->lock->releaseWith(fn ($token) => $this->kask->delete($this->key, $final, $token));
     }
 
-    /** Keeps the lock. */
-    public function renewIfExpiresSoon(): void
+    public function expiresSoon(): bool
     {
-        try {
-            if (($this->ttlLeftSeconds ?: INF) < min(self::SOON_SECONDS, $this->lifetimeSeconds() / 2)) {
-                $this->kask->touch($this->key, $this->lifetimeSeconds());
-            }
-        } catch (KaskException) {
-            // The end of the page renews the session too.
-        }
+        return ($this->ttlLeftSeconds ?: INF) < min(self::SOON_SECONDS, $this->lifetimeSeconds() / 2);
     }
 
     private function lifetimeSeconds(): int
@@ -95,7 +88,7 @@ final class SignedSession
     private function verify(#[SensitiveParameter] ?StoredSession $stored): ?string
     {
         $verified = $stored === null ? null : $this->signer->verify($this->key, $stored->value);
-        $this->ttlLeftSeconds = $verified === null ? 0 : $stored->ttlSeconds ?? 0;
+        $this->ttlLeftSeconds = $verified === null ? $this->ttlLeftSeconds : $stored->ttlSeconds ?? 0;
         $this->hasOldSignature = !($verified[1] ?? true);
         return $verified[0] ?? null;
     }

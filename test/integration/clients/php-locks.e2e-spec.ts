@@ -324,17 +324,23 @@ describe('the lock', () => {
   });
 });
 
-it.each(['true', 'false'])(
-  'a session that is about to expire is renewed first, so that session_regenerate_id(%s) keeps it',
-  async (deletes) => {
+describe.each(['true', 'false'])('session_regenerate_id(%s) after an expiry during the page', (deletes) => {
+  it.each([
+    ['keeps the session', undefined, { user: 'Ada' }],
+    ['does not undo a plain delete', 'false', []],
+    ['does not undo a final delete', 'true', []],
+  ])('%s', async (_title, final, data) => {
     const { id } = await inKask().run(ADA);
-    await fetch(urlOf(id), { method: 'PATCH', headers: { 'Kask-TTL': '200' } });
+    const setTtl = (seconds: string) =>
+      fetch(urlOf(id), { method: 'PATCH', headers: { 'Kask-TTL': seconds } });
+    await setTtl('200');
     const finish = await inKask().open(`session_regenerate_id(${deletes})`, id);
-    expect(Number((await fetch(urlOf(id))).headers.get('kask-ttl'))).toBeGreaterThan(200);
-    expect(await isLocked(id)).toBe(true);
-    expect(await dataOf((await finish()).id)).toEqual({ user: 'Ada' });
-  },
-);
+    await setTtl('1');
+    await eventually(async () => expect((await fetch(urlOf(id))).status).toBe(404));
+    if (final) await fetch(urlOf(id), { method: 'DELETE', headers: { 'Kask-Final': final } });
+    expect(await dataOf((await finish()).id)).toEqual(data);
+  });
+});
 
 describe('a page that outlasts its lease', () => {
   /** Returns the error of the slow page, and the data under its last id. */

@@ -148,16 +148,16 @@ describe('a session at the end of its lifetime', () => {
   });
 
   it.each([
-    ['Laravel', laravel()],
-    ['a page with lock: false', plainPhp()],
-  ])('is renewed as soon as %s reads it', async (_, framework) => {
+    ['is renewed as soon as Laravel reads it', laravel(), true],
+    ['is not renewed by read_and_close with lock: false', plainPhp(`['read_and_close' => true]`), false],
+  ])('%s', async (_, framework, isRenewed) => {
     const pages = inKask(framework, UNLOCKED);
-    const { id } = await pages.run('');
+    const { id } = await inKask(isRenewed ? framework : plainPhp()).run('');
     await setTtl(id, 100);
     const finish = await pages.open('', id);
     const { headers } = await fetch(urlOf(id));
     await finish();
-    expect(Number(headers.get('kask-ttl'))).toBeGreaterThan(100);
+    expect(Number(headers.get('kask-ttl')) > 100).toBe(isRenewed);
   });
 });
 

@@ -654,6 +654,13 @@ describe('KaskSessionHandler with a failing server', () => {
       'lock PUT lock PUT',
     ],
     [
+      'moves no data to a new id if it cannot tell an expiry from a logout',
+      'session_regenerate_id(true); session_write_close()',
+      [{ ...found, headers: { ...headers, 'Kask-TTL': '5' } }, absent, timeout, done, done, done, done],
+      /^Kask.KaskNotStored/,
+      'lock GET PUT unlock DELETE lock unlock',
+    ],
+    [
       'logs out although the read before the delete hangs',
       'session_destroy()',
       [found, 'silence', done],
