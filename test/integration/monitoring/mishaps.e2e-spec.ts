@@ -666,6 +666,8 @@ describe('if every request of a method gets one status', () => {
     'HEAD 404': 'as for GET',
     'PATCH 404': 'the session has expired, or its user has logged out',
     'PATCH 429': 'Kask postpones the renewal, and KaskNamespaceOverBudget opens a ticket',
+    'POST 409': 'a page has outlasted its lease, and asks for its lock again',
+    'PUT 409': 'as for POST',
   };
   /**
    * Each method but GET has 0.8 % of the requests. Below 0.5 %, only DELETE would page for 499 and 5xx, as
