@@ -73,7 +73,7 @@ final class SessionCopy
     {
         try {
             $current = self::isEmpty($this->base) ? $this->base : $this->stored->load(self::CHECK_BEFORE_DELETE_MS);
-            // Only a write tells an expiry from a logout, after which Kask ignores the write of the lock's holder.
+            // Restores a session that has only expired. After a logout, Kask ignores a write by the lock's holder.
             if ($current === null && $this->usesLock && $this->stored->expiresSoon() && $this->write("$this->base")) {
                 $current = $this->stored->load(self::CHECK_BEFORE_DELETE_MS);
             }
