@@ -1,5 +1,5 @@
 # /sessions/v1/ is the base_uri of the quick start. `/openapi` serves this document with the configured base_uri, and with only the paths of its port.
-# test/e2e/openapi.e2e-spec.ts checks that this document and the running service agree.
+# test/e2e/http/openapi.e2e-spec.ts checks that this document and the running service agree.
 openapi: 3.0.3
 info:
   title: Kask

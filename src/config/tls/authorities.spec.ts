@@ -10,7 +10,7 @@ import {
 } from './authorities.js';
 import { parseValidity } from './certificates.js';
 
-// test/e2e/client-authorities.e2e-spec.ts shows which clients OpenSSL accepts with such files.
+// test/e2e/access/client-authorities.e2e-spec.ts shows which clients OpenSSL accepts with such files.
 
 const root = CertificateAuthority.create(temporaryDirectory(), 'Root');
 const ours = root.issueAuthority('Ours', { days: 1 });

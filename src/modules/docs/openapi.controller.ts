@@ -9,7 +9,7 @@ import { RoutePortsService } from '../../http/routes/route-ports.service.js';
 import { ServedOn } from '../../http/routes/served-on.decorator.js';
 import { Public } from '../access/access.decorators.js';
 
-/** The file of Kask's OpenAPI document. test/e2e/openapi.e2e-spec.ts compares it with the running service. */
+/** The file of Kask's OpenAPI document. An end-to-end test compares it with the running service. */
 const OWN_DOCUMENT = installedFile('openapi/kask.yaml');
 
 /**

@@ -67,7 +67,7 @@ async function startSidecar(ca: string, { cert, key }: Identity): Promise<string
   return `https://127.0.0.1:${port}${kask.path('key')}`;
 }
 
-// test/e2e/certificate-shapes.e2e-spec.ts has the other readers.
+// test/e2e/access/certificate-shapes.e2e-spec.ts has the other readers.
 describe.each(SHAPE_NAMES)('certificates with %s', (shape) => {
   let files: ShapedFiles;
   beforeAll(() => (files = createShape(shape)));
