@@ -1,5 +1,6 @@
 import { Module } from '@nestjs/common';
 import { APP_FILTER } from '@nestjs/core';
+import { getToken } from '@willsoto/nestjs-prometheus';
 import { SettingsModule } from '../config/settings.module.js';
 import { LoggingModule } from '../logging/logging.module.js';
 import { ConnectionsService } from './server/connections/connections.service.js';
@@ -32,6 +33,7 @@ import { ServersService } from './servers.service.js';
     RequestHooksService,
     RoutePortsService,
     ServersService,
+    getToken('kask_http_connections_closed_total'),
   ],
 })
 export class HttpServerModule {}

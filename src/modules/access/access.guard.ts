@@ -32,6 +32,11 @@ export class AccessDeniedException extends ProblemException {}
  */
 @Injectable()
 export class AccessGuard implements CanActivate {
+  /**
+   * The totals of refused requests for sessions. Unlike the metric, they show whether a client without an
+   * identity had a certificate, which distinguishes it from a scanner.
+   */
+  readonly sessionRefusals = { forbidden: 0, unidentified: 0, anonymous: 0 };
   private readonly clients: ClientIdentification;
   /** Whether every client may do everything, as with `authentication: none`. */
   private readonly isOpen: boolean;
@@ -107,6 +112,10 @@ export class AccessGuard implements CanActivate {
     const headers = problem === 'forbidden' ? {} : CHALLENGE;
     const refusal = new AccessDeniedException(problem, undefined, { headers });
     this.refused.inc({ problem });
+    if (exchange.sessionBaseUri) {
+      if (problem === 'forbidden') this.sessionRefusals.forbidden++;
+      else this.sessionRefusals[hasCertificate(exchange) ? 'unidentified' : 'anonymous']++;
+    }
     if (!client.isRefusalLogged) {
       client.isRefusalLogged = true;
       if (this.lines.mayLog())
@@ -122,4 +131,9 @@ export class AccessGuard implements CanActivate {
     }
     return refusal;
   }
+}
+
+/** Whether a request has come with a certificate, valid or not, of its peer or from a proxy. */
+function hasCertificate({ headers, peer }: Exchange): boolean {
+  return headers['x-forwarded-client-cert'] !== undefined || peer.hasSentCertificate();
 }

@@ -17,5 +17,6 @@ import { CertificateUsage } from './certificate-usage.js';
     { provide: APP_GUARD, useExisting: AccessGuard },
     ...accessMetrics,
   ],
+  exports: [AccessGuard],
 })
 export class AccessModule {}

@@ -1,14 +1,14 @@
 import { Module } from '@nestjs/common';
-import { APP_FILTER } from '@nestjs/core';
 import { HttpServerModule } from '../../../http/http-server.module.js';
+import { AccessModule } from '../../access/access.module.js';
+import { NamespacesModule } from '../../namespaces/namespaces.module.js';
 import { DiagnosisController } from './diagnosis.controller.js';
 import { RecentFailuresService } from './recent-failures.service.js';
-import { RefusalsFilter } from './refusals.filter.js';
 
-/** Serves /metrics/diagnosis. Import it after HttpServerModule: Nest tries the last global filter first. */
+/** Serves /metrics/diagnosis. */
 @Module({
-  imports: [HttpServerModule],
+  imports: [AccessModule, HttpServerModule, NamespacesModule],
   controllers: [DiagnosisController],
-  providers: [RecentFailuresService, RefusalsFilter, { provide: APP_FILTER, useExisting: RefusalsFilter }],
+  providers: [RecentFailuresService],
 })
 export class DiagnosisModule {}

@@ -1,8 +1,12 @@
 import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
-import { register } from 'prom-client';
+import { ModuleRef } from '@nestjs/core';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
+import type { Counter } from 'prom-client';
 import { ServersService } from '../../../http/servers.service.js';
+import { AccessGuard } from '../../access/access.guard.js';
+import { NamespaceMetrics } from '../../namespaces/namespaces.metrics.js';
+import { EncryptionKeysService } from '../../storage/encryption/encryption-keys.service.js';
 import { type Failures, type Reading, summarizeFailures } from './failures.js';
-import { RefusalsFilter } from './refusals.filter.js';
 
 const READ_EVERY_MS = 1_000;
 /** Five minutes of readings, which include several attempts of a client that tries once a minute. */
@@ -36,7 +40,10 @@ export class RecentFailuresService implements OnApplicationBootstrap, OnApplicat
 
   constructor(
     private readonly servers: ServersService,
-    private readonly refusals: RefusalsFilter,
+    private readonly guard: AccessGuard,
+    private readonly namespaces: NamespaceMetrics,
+    private readonly modules: ModuleRef,
+    @InjectMetric('kask_http_connections_closed_total') private readonly closed: Counter,
   ) {}
 
   async onApplicationBootstrap(): Promise<void> {
@@ -62,34 +69,28 @@ export class RecentFailuresService implements OnApplicationBootstrap, OnApplicat
   }
 
   private async readTotals(): Promise<Totals> {
-    const [operations, closed, reads, failures] = await Promise.all([
-      readCounter('kask_namespace_operations_total', 'result'),
-      readCounter('kask_http_connections_closed_total', 'reason'),
-      readCounter('kask_encryption_reads_total', 'key'),
-      readCounter('kask_encryption_decryption_failures_total', 'reason'),
-    ]);
+    const { reads, failures } = this.modules.get(EncryptionKeysService, { strict: false });
+    const { anonymousHandshakes } = this.servers;
     return {
       atMs: performance.now(),
       // The status of a response proves nothing: a path without a key gets 404 before the guard runs.
-      admitted: operations(/./),
-      handshake_certificate: closed(/^client_certificate$/) - this.servers.anonymousHandshakes,
-      handshake_anonymous: this.servers.anonymousHandshakes,
-      handshake_other: closed(/^(tls|handshake_memory)$/),
-      ...this.refusals.counts,
-      decrypted: reads(/./),
-      unknown_key: failures(/^unknown_key$/),
-      lost_key: failures(/^lost_key$/),
-      damaged: failures(/^damaged$/),
+      admitted: await sum(this.namespaces.operations),
+      handshake_certificate: (await sum(this.closed, 'client_certificate')) - anonymousHandshakes,
+      handshake_anonymous: anonymousHandshakes,
+      handshake_other: await sum(this.closed, 'tls', 'handshake_memory'),
+      ...this.guard.sessionRefusals,
+      decrypted: await sum(reads),
+      unknown_key: await sum(failures, 'unknown_key'),
+      lost_key: await sum(failures, 'lost_key'),
+      damaged: await sum(failures, 'damaged'),
     };
   }
 }
 
-/**
- * Returns a function that sums the series of a counter whose label matches a pattern. The sum is 0 if the
- * counter is not registered, as those of encryption without a key file.
- */
-async function readCounter(name: string, label: string): Promise<(pattern: RegExp) => number> {
-  const { values = [] } = (await register.getSingleMetric(name)?.get()) ?? {};
-  return (pattern) =>
-    values.reduce((sum, { labels, value }) => (pattern.test(String(labels[label])) ? sum + value : sum), 0);
+/** Sums all series of a counter, or only those whose label `reason` has one of the given values. */
+async function sum(counter: Counter, ...reasons: string[]): Promise<number> {
+  const { values } = await counter.get();
+  return values
+    .filter(({ labels }) => reasons.length === 0 || reasons.includes(String(labels.reason)))
+    .reduce((total, { value }) => total + value, 0);
 }
