@@ -1,7 +1,6 @@
 import { CertificateAuthority } from '../../test/harness/http/certificates.js';
 import { temporaryDirectory } from '../../test/harness/system/temporary-directory.js';
 import { Settings } from '../config/settings.js';
-import type { ClusterState } from '../modules/storage/cassandra/cassandra-admin.js';
 import { checkCertificates, checkExpiry } from './doctor/certificates.js';
 import { checkPrevious } from './doctor/previous.js';
 import { checkVerification } from './doctor/verification.js';
@@ -55,17 +54,19 @@ it('does not advise to verify nodes while the nodes of the cluster are unknown',
 describe('says when sessions have moved', () => {
   const now = Date.now();
   const daysAgo = (days: number, plusMs = 0) => new Date(now - days * DAY_MS + plusMs).toISOString();
-  const tables = [{ name: 'kask.values', cqlName: '', isUsable: true, graceSeconds: 864_000 }];
-  const resultsOf = (settings: object, cluster: ClusterState = { tables }) =>
-    checkPrevious(Object.assign(new Settings(), settings), Promise.resolve(cluster));
+  const table = { table: 'kask.values', faults: [] };
+  const resultsOf = (
+    settings: object,
+    findings: Parameters<typeof checkPrevious>[1][0] = { ...table, graceSeconds: 864_000 },
+  ) => checkPrevious(Object.assign(new Settings(), settings), [findings]);
 
-  it('for each previous, after the last renewal in its table and the longest TTL there', async () => {
+  it('for each previous, after the last renewal in its table and the longest TTL there', () => {
     const namespaces = {
       anonymous: { table: 'anonymous', previous: { table: 'values', until: daysAgo(11) }, max_ttl: 3600 },
       seen: { table: 'seen', key_file: 'none', default_ttl: 31_536_000 },
     };
     const previous = { key_file: 'none', until: daysAgo(9) };
-    expect(await resultsOf({ previous, namespaces })).toEqual([
+    expect(resultsOf({ previous, namespaces })).toEqual([
       {
         verdict: 'warn',
         what: 'namespaces.anonymous.previous',
@@ -76,15 +77,21 @@ describe('says when sessions have moved', () => {
     ]);
   });
 
-  it('after 31 days in the embedded store', async () => {
+  it('after 31 days in the embedded store', () => {
     const previous = { key_file: 'none', until: daysAgo(30) };
-    expect(await resultsOf({ previous }, {})).toMatchObject([
-      { found: `needed until ${daysAgo(-1, 120_000)}` },
-    ]);
+    expect(resultsOf({ previous }, table)).toMatchObject([{ found: `needed until ${daysAgo(-1, 120_000)}` }]);
   });
 
-  it('never while there are sessions without expiry', async () => {
+  it.each([
+    [{ ...table, faultWithoutPrevious: 'has sessions' }, 'needed: kask.values has sessions'],
+    [{ table: 'kask.values' }, 'not checked: its table cannot be read'],
+  ])('only if a process would start without it: %j', (findings, found) => {
+    const results = resultsOf({ previous: { key_file: 'none', until: daysAgo(1000) } }, findings);
+    expect(results.map((each) => [each.found, each.fix])).toEqual([[found, undefined]]);
+  });
+
+  it('never while there are sessions without expiry', () => {
     const previous = { key_file: 'none', until: daysAgo(1000) };
-    expect(await resultsOf({ previous, default_ttl: 0 })).toMatchObject([{ verdict: 'ok' }]);
+    expect(resultsOf({ previous, default_ttl: 0 })).toMatchObject([{ verdict: 'ok' }]);
   });
 });

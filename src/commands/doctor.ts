@@ -6,9 +6,8 @@ import { type CommandContext, unknownStore } from './command-line.js';
 import { checkCertificates } from './doctor/certificates.js';
 import { checkClock, checkCluster, checkCommitLog, summarizeSchema } from './doctor/cluster.js';
 import { checkEmbeddedStore } from './doctor/embedded.js';
-import { checkCassandraKeys } from './doctor/keys.js';
+import { checkCassandraKeys, listKeyIds } from './doctor/keys.js';
 import { checkNodes } from './doctor/nodes.js';
-import { checkPrevious } from './doctor/previous.js';
 import { checkService } from './doctor/service.js';
 import { checkSessions } from './doctor/sessions.js';
 import { checkVerification } from './doctor/verification.js';
@@ -33,7 +32,7 @@ const CHECKS: readonly Check[] = [
   { name: 'file', storage: 'embedded', run: checkEmbeddedStore },
   { name: 'service', run: checkService },
   { name: 'certificates', run: checkCertificates },
-  { name: 'previous', run: checkPrevious },
+  { name: 'key files', run: listKeyIds },
   { name: 'nodes', storage: 'cassandra', run: checkNodes },
   { name: 'verification', storage: 'cassandra', run: checkVerification },
   { name: 'cluster', storage: 'cassandra', run: checkCluster },

@@ -185,6 +185,15 @@ groups:
           description: 'The processes have {{ $value }} different secrets for the line "{{ $labels.kind }} {{ $labels.name }}" of {{ $labels.file }}.'
           runbook_url: docs/run/runbook.md#kaskencryptionkeysdiffer
           dashboard: *dashboard
+      - alert: KaskEncryptionKeysConflict
+        expr: |
+          sum by (job, kubernetes_namespace) (increase(kask_storage_key_conflicts_total{job="kask"}[15m])) > 0
+        labels: { severity: page }
+        annotations:
+          summary: Processes use one table with different row secrets, or with and without encryption
+          description: A process cannot find the sessions that another one has stored in its table, and cannot end them.
+          runbook_url: docs/run/runbook.md#kaskencryptionkeysconflict
+          dashboard: *dashboard
       - alert: KaskEncryptionKeyMissing
         expr: |
           sum by (job, kubernetes_namespace) (increase(kask_encryption_decryption_failures_total{job="kask", reason="unknown_key"}[5m])) > 0

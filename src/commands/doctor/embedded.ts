@@ -9,5 +9,5 @@ export async function checkEmbeddedStore(settings: Settings): Promise<CheckResul
   const admin = new EmbeddedAdmin(settings);
   const result = admin.checkFile();
   if (!result) return [warn(admin.file, 'does not exist', `if the service has run before, ${FIND_STORE}`)];
-  return result.verdict === 'ok' ? [result, ...reportKeys(await admin.inspectKeys())] : [result];
+  return result.verdict === 'ok' ? [result, ...reportKeys(settings, await admin.inspectKeys())] : [result];
 }

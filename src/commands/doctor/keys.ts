@@ -1,7 +1,11 @@
 import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
+import { resolveNamespaces } from '../../config/namespaces/namespaces.js';
+import { NOT_ENCRYPTED } from '../../config/sections/namespace-settings.js';
 import type { Settings } from '../../config/settings.js';
 import { CassandraAdmin, type ClusterState } from '../../modules/storage/cassandra/cassandra-admin.js';
+import { readKeys } from '../../modules/storage/encryption/encryption-keys.js';
 import type { KeyFindings } from '../../modules/storage/table.store.js';
+import { checkPrevious } from './previous.js';
 
 const WHAT = 'encryption keys';
 
@@ -14,17 +18,34 @@ export async function checkCassandraKeys(
 ): Promise<CheckResult[]> {
   const tables = (await cluster).tables?.filter(({ isUsable }) => isUsable) ?? [];
   if (tables.length === 0) return [];
-  return new CassandraAdmin(settings).connect('reading', async (connected) =>
-    reportKeys(await Promise.all(tables.map(({ name }) => connected.inspectKeys(name)))),
+  const findings = await new CassandraAdmin(settings).connect('reading', (connected) =>
+    Promise.all(tables.map(async (table) => ({ ...table, ...(await connected.inspectKeys(table.name)) }))),
   );
+  return reportKeys(settings, findings);
 }
 
-export function reportKeys(findings: readonly KeyFindings[]): CheckResult[] {
+/** Reports whether a process would start with these keys, and when each `previous` can be removed. */
+export function reportKeys(settings: Settings, findings: readonly KeyFindings[]): CheckResult[] {
   const results = findings.flatMap(({ table, faults, isRowUnknown }) => {
     if (!faults) return warn(WHAT, `not checked: ${table} cannot be read`);
     if (faults.length > 0) return faults.map(({ found, fix }) => fail(WHAT, `${table} ${found}`, fix));
     const found = `the row secret is not checked, because ${table} has not recorded it yet`;
     return isRowUnknown ? warn(WHAT, found, 'keep the `row` line that the sessions were stored with') : [];
   });
-  return results.length > 0 ? results : [ok(WHAT, 'no stored session needs a key that is missing')];
+  if (results.length === 0) results.push(ok(WHAT, 'no stored session needs a key that is missing'));
+  return [...results, ...checkPrevious(settings, findings)];
+}
+
+/** Lists the ids of the keys in each key file, which a `lost` line needs. */
+export function listKeyIds(settings: Settings): CheckResult[] {
+  const files = resolveNamespaces(settings).flatMap(({ key_file, previous }) => [
+    key_file,
+    previous?.key_file,
+  ]);
+  return [...new Set(files)].flatMap((file) => {
+    const keys = file && file !== NOT_ENCRYPTED && readKeys(file).keys;
+    if (!keys) return [];
+    const values = keys.values.map(({ name, id }) => `value ${name} has the id ${id}`);
+    return ok(file, [...values, `row ${keys.row.name} has the id ${keys.row.id}`].join(', '));
+  });
 }

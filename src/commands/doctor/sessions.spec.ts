@@ -95,6 +95,16 @@ it.each([
   },
 );
 
+it('names the limits for reads if a replica fails to read a large value', async () => {
+  node.on(OPCODE.execute, (request, from) => {
+    const { statement, key } = request.execution!;
+    if (statement !== 'get' || (node.rows.get(key)?.length ?? 0) < 1_400) return true;
+    // The consistency level, three counts, and whether the data was present.
+    return from.replyError(request, code.readFailure, 'Operation failed', Buffer.alloc(15));
+  });
+  expect((await check()).at(-1)?.fix).toContain('local_read_size_fail_threshold');
+});
+
 describe('if the network drops large packets', () => {
   const problemsOf = async () => (await check()).filter(({ fix }) => fix?.includes('MTU'));
 

@@ -18,36 +18,28 @@ const CHECK_READ_SIZE =
   'raise local_read_size_fail_threshold and coordinator_read_size_fail_threshold in cassandra.yaml, or see the logs of the nodes';
 const SEE_REASONS = 'see docs/run/cassandra.md#what-failures-look-like';
 
-/**
- * The operations that are tried, in this order. A duration above `slowMs` is a warning, because users notice
- * it.
- */
-const OPERATIONS = [
-  { what: 'write at LOCAL_QUORUM', statement: 'set', permission: 'MODIFY', slowMs: 100 },
-  { what: 'read at LOCAL_QUORUM', statement: 'get', permission: 'SELECT', slowMs: 20 },
-  { what: 'delete at EACH_QUORUM', statement: 'delete', permission: 'MODIFY', slowMs: 500 },
-] as const;
+interface TrialOperation {
+  what: string;
+  statement: Parameters<TestRow['measure']>[0];
+  /** A longer duration is a warning, because users notice it. */
+  slowMs: number;
+}
+
+/** The operations that are tried, in this order. */
+const OPERATIONS: TrialOperation[] = [
+  { what: 'write at LOCAL_QUORUM', statement: 'set', slowMs: 100 },
+  { what: 'read at LOCAL_QUORUM', statement: 'get', slowMs: 20 },
+  { what: 'delete at EACH_QUORUM', statement: 'delete', slowMs: 500 },
+];
 
 /** The second read, which the service sends only if several datacenters have sessions. */
-const SECOND_READ = {
-  what: 'read at EACH_QUORUM',
-  statement: 'getEverywhere',
-  permission: 'SELECT',
-  slowMs: 500,
-} as const;
+const SECOND_READ: TrialOperation = { what: 'read at EACH_QUORUM', statement: 'getEverywhere', slowMs: 500 };
 
 /** These two statements for sessions name only the partition key, so they also fit the metadata table. */
-const METADATA_OPERATIONS = [
-  { what: 'read of metadata at LOCAL_QUORUM', statement: 'get', permission: 'SELECT', slowMs: 20 },
-  {
-    what: 'delete of metadata at LOCAL_QUORUM',
-    statement: 'deleteLocally',
-    permission: 'MODIFY',
-    slowMs: 100,
-  },
-] as const;
-
-type TrialOperation = (typeof OPERATIONS | typeof METADATA_OPERATIONS)[number] | typeof SECOND_READ;
+const METADATA_OPERATIONS: TrialOperation[] = [
+  { what: 'read of metadata at LOCAL_QUORUM', statement: 'get', slowMs: 20 },
+  { what: 'delete of metadata at LOCAL_QUORUM', statement: 'deleteLocally', slowMs: 100 },
+];
 
 type Table = NonNullable<ClusterState['tables']>[number];
 
@@ -132,10 +124,9 @@ async function tryLargeValue({ row, tables, settings }: Trial, report: typeof wa
       await row.measure(statement, tables[0]!.name, value);
     return ok(what, 'written and read');
   } catch (error) {
-    const found = describeError(error);
-    if (found.startsWith('a replica failed while reading')) return report(what, found, CHECK_READ_SIZE);
-    const isRefused = error instanceof StorageError && error.kind === 'too_large';
-    return report(what, found, isRefused ? 'raise the limit in cassandra.yaml' : CHECK_MTU);
+    const { kind, code } = error as Partial<StorageError>;
+    if (kind === 'too_large') return report(what, describeError(error), 'raise the limit in cassandra.yaml');
+    return report(what, describeError(error), code === 'read_failure' ? CHECK_READ_SIZE : CHECK_MTU);
   }
 }
 
@@ -153,7 +144,7 @@ async function tryOperation(
   );
   const results = [...new Set(reasons.filter((each) => each !== undefined))].map((reason) => {
     const failed = tables.filter((_table, i) => reasons[i] === reason).map(({ cqlName }) => cqlName);
-    const fix = suggestFix(reason, failed, { operation, settings });
+    const fix = suggestFix(reason, failed, settings);
     return fail(failed.length === tables.length ? what : `${what} for ${failed.join(', ')}`, reason, fix);
   });
   const durations = outcomes.flatMap((each) => (each.status === 'fulfilled' ? each.value : []));
@@ -176,17 +167,14 @@ function describeError(error: unknown): string {
  * Returns the advice for a failed operation. It is chosen by Cassandra's message, because each error code has
  * several causes.
  */
-function suggestFix(
-  found: string,
-  cqlNames: readonly string[],
-  { operation, settings }: { operation: TrialOperation; settings: Settings },
-): string {
+function suggestFix(found: string, cqlNames: readonly string[], settings: Settings): string {
   const guardrail = /Guardrail (\w+) violated/.exec(found)?.[1];
   if (guardrail === 'replica_disk_usage')
     return 'free disk space on each node with DISK_USAGE FULL in nodetool gossipinfo; it may be in another datacenter';
   if (guardrail?.endsWith('_consistency_levels'))
     return `remove the level from ${guardrail}_disallowed in cassandra.yaml`;
-  if (!/has no \w+ permission/.test(found)) return SEE_REASONS;
+  const permission = /has no (\w+) permission/.exec(found)?.[1];
+  if (!permission) return SEE_REASONS;
   const admin = new CassandraAdmin(settings);
-  return cqlNames.map((table) => admin.grantCql(operation.permission, table)).join(' ');
+  return cqlNames.map((table) => admin.grantCql(permission, table)).join(' ');
 }

@@ -54,17 +54,11 @@ describe('ReloadService', () => {
     expect(reload).toHaveBeenCalledTimes(2);
   });
 
-  it.each<[string, (error: Error) => unknown]>([
-    [
-      'an exception',
-      (error) => {
-        throw error;
-      },
-    ],
-    ['a rejection', (error) => Promise.reject(error)],
-  ])('refuses files after %s, without its message', async (_, fail) => {
+  it('refuses files after an exception, without its message', async () => {
     const { reload, logRefusal, change } = follow();
-    reload.mockImplementation(() => fail(new TypeError('a secret')));
+    reload.mockImplementation(() => {
+      throw new TypeError('a secret');
+    });
     await change();
     expect(logRefusal.mock.calls).toEqual([[['the reload failed with TypeError (unknown error)']]]);
     expect(await refused()).toEqual({ tls: 1 });

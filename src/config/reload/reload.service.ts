@@ -22,7 +22,7 @@ export interface ReloadedFiles {
   label: 'tls' | 'settings' | 'encryption' | 'cassandra' | 'log_key';
   watch: FileWatch;
   /** Reads the files and uses their content, or returns why the previous content stays in use. */
-  reload(): Refusal | void | Promise<Refusal | void>;
+  reload(): Refusal | void;
   /** Called for each refused change. A retry calls it only if the faults are different. */
   logRefusal(faults: string[]): void;
 }
@@ -46,22 +46,20 @@ export class ReloadService implements OnApplicationShutdown {
     this.followed.push({ ...files, pollsUntilRetry: Infinity });
     this.updateMetric(files.label);
     if (files.watch.paths.length === 0) return;
-    this.timer ??= setInterval(() => this.followed.forEach((each) => void this.poll(each)), POLL_MS).unref();
+    this.timer ??= setInterval(() => this.followed.forEach((each) => this.poll(each)), POLL_MS).unref();
   }
 
   onApplicationShutdown(): void {
     clearInterval(this.timer);
   }
 
-  private async poll(files: FollowedFiles): Promise<void> {
+  private poll(files: FollowedFiles): void {
     const state = files.watch.poll();
     if (state === 'changing' || (state === 'unchanged' && --files.pollsUntilRetry > 0)) return;
     files.pollsUntilRetry = Infinity;
     let refusal: Refusal | void;
     try {
-      const result = files.reload();
-      // A reload that does not wait is recorded within this poll, which tests with fake timers rely on.
-      refusal = result instanceof Promise ? await result : result;
+      refusal = files.reload();
     } catch (error) {
       // The message of the exception may quote a secret from the file.
       refusal = { faults: [`the reload failed with ${(error as Error).name} (${errorCode(error)})`] };

@@ -1,6 +1,6 @@
 import { EncryptedRow, ROW_PREFIX } from './encryption/encrypted-row.js';
 import type { EncryptionKeyFile, KeyName } from './encryption/encryption-keys.js';
-import type { SessionKeys } from './encryption/key-record.js';
+import type { KeyNames } from './encryption/key-record.js';
 import type { Row } from './session.store.js';
 
 /**
@@ -18,7 +18,7 @@ export interface Place {
 /** A row that may contain a session. */
 export interface SessionRow extends Row, Pick<Place, 'writtenFrom'> {
   /** The keys with which `encrypt` stores the session. */
-  readonly keys: SessionKeys;
+  readonly keys: KeyNames;
   encrypt(value: Buffer): Buffer;
   /** Returns the value and its encryption key. Throws a DecryptionError. */
   decrypt(stored: Buffer): { value: Buffer; key?: KeyName };
@@ -28,29 +28,13 @@ export interface SessionRow extends Row, Pick<Place, 'writtenFrom'> {
 export function listRows(sessionKey: string, places: readonly Place[]): SessionRow[] {
   // A client must not reach the encrypted row of another session by sending the key of that row.
   const isReserved = sessionKey.startsWith(ROW_PREFIX) && places.some(({ keyFile }) => keyFile);
-  const rows: SessionRow[] = [];
-  for (const { table, keyFile, writtenFrom } of places) {
-    if (keyFile) rows.push(new EncryptedRow(sessionKey, { table, writtenFrom, ...keyFile.keys }));
-    else if (!isReserved) rows.push(new PlainRow(sessionKey, table, writtenFrom));
-  }
-  return rows;
+  return places.flatMap((place) => {
+    if (place.keyFile) return new EncryptedRow(sessionKey, { ...place, ...place.keyFile.keys });
+    return isReserved ? [] : plainRow(sessionKey, place);
+  });
 }
 
-/** A row that is not encrypted. Its value is that of the client. */
-class PlainRow implements SessionRow {
-  readonly keys: SessionKeys = {};
-
-  constructor(
-    readonly key: string,
-    readonly table: string,
-    readonly writtenFrom: number,
-  ) {}
-
-  encrypt(value: Buffer): Buffer {
-    return value;
-  }
-
-  decrypt(value: Buffer): { value: Buffer } {
-    return { value };
-  }
+/** Returns a row that is not encrypted. Its value is that of the client. */
+function plainRow(key: string, { table, writtenFrom }: Place): SessionRow {
+  return { key, table, writtenFrom, keys: {}, encrypt: (value) => value, decrypt: (value) => ({ value }) };
 }

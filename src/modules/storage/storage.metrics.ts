@@ -55,6 +55,10 @@ export const storageMetrics = [
     name: 'kask_storage_operations_limit',
     help: 'Concurrent storage operations allowed; more wait, or are rejected',
   }),
+  makeCounterProvider({
+    name: 'kask_storage_key_conflicts_total',
+    help: 'Times that another process was found to use a table with another row secret or encryption',
+  }),
   // EncryptionKeysService registers these three if there is a key file.
   makeCounterProvider({
     name: 'kask_encryption_reads_total',

@@ -3,8 +3,8 @@ import type { Session } from './session.store.js';
 /** Injection token of the TableStore that the setting `storage` selects. */
 export const BACKING_TABLE_STORE = Symbol('BACKING_TABLE_STORE');
 
-/** The longest time by which an entry of a key record outlasts its sessions. */
-export const MAX_SLACK_MS = 60_000;
+/** How long an entry of a key record outlasts its session, so that only few requests change the record. */
+export const SLACK_MS = 60_000;
 
 /** A row as it is stored: its key and value may be encrypted. */
 export interface StoredRow extends Session {
@@ -29,6 +29,8 @@ export interface KeyFindings {
   readonly faults?: readonly { found: string; fix: string }[];
   /** Whether sessions are encrypted, but the table has not recorded their row secret yet. */
   readonly isRowUnknown?: boolean;
+  /** Describes sessions that need a `previous`: without it, a process would not start. */
+  readonly faultWithoutPrevious?: string;
 }
 
 /**
@@ -46,7 +48,10 @@ export abstract class TableStore {
   /** Stores the record. It wins over the one that `replaced` names, even if that came from a wrong clock. */
   abstract writeKeyRecord(table: string, record: Session, replaced?: StoredRecord): Promise<void>;
 
-  /** Passes a limited number of the table's sessions to `visit`, which must not keep their values. */
+  /**
+   * Passes a limited number of the table's live sessions to `visit`, which must not keep their values. Keys
+   * that begin with `kask:row:` have to be as likely to appear as others.
+   */
   abstract sampleRows(table: string, visit: (row: StoredRow) => void): Promise<void>;
 
   /**

@@ -13,6 +13,7 @@ import { REPOSITORY } from '../../harness/repository.js';
 import { Application } from '../../harness/service/application.js';
 import { readiness, WITH_REASONS } from '../../harness/service/readiness.js';
 import { StoreClient } from '../../harness/storage/store-client.js';
+import { rowOf } from '../../harness/storage/stored-sessions.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 // Kask 2.0.0 wrote the examples. If a test here fails, an upgrade would lose what users have stored: correct
@@ -183,6 +184,10 @@ describe('a key record', () => {
     const embedded = { path: temporaryDirectory() };
     await start({ embedded });
     await store().set(embeddedRow, Buffer.from(mixed), { ttlSeconds: 0 });
+    // A line counts only while a session needs its key.
+    await store().set(rowOf('plain'), Buffer.from('value'), { ttlSeconds: 60 });
+    for (const id of ['00000000000000aa', '00000000000000cc'])
+      await store().set(rowOf(`kask:row:${id}`), Buffer.from(`ff01${id}00`, 'hex'), { ttlSeconds: 60 });
     await start({ embedded, encryption, ...WITH_REASONS });
     expect((await readiness(kask)).reason?.match(/has sessions [^:]+(:\d[^:]+)*/g)).toEqual([
       'has sessions until 2027-01-01T01:00:00.000Z that are not encrypted',

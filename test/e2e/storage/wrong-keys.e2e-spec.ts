@@ -1,3 +1,4 @@
+import { appendFileSync } from 'node:fs';
 import path from 'node:path';
 import { Application } from '../../harness/service/application.js';
 import { KaskProcess } from '../../harness/service/kask.js';
@@ -71,4 +72,17 @@ it('doctor fails for wrong keys, until `namespace empty` has removed their sessi
   const kask = await Application.start(settingsWith('value b, row b'));
   await kask.http.put(kask.path(MARK)).send('Ada').expect(201);
   expect((await run('value b, row b', 'doctor')).stdout).toMatch(/^ok +encryption keys/m);
+});
+
+it('doctor prints the ids with which keys can be declared lost', async () => {
+  await storeWith('value a, row a');
+  const { stdout } = await run('value a, row a', 'doctor');
+  const ids = /^ok .*keys: value a has the id (\w+), row a has the id (\w+)$/m.exec(stdout)!.slice(1);
+  for (const id of ids) {
+    const settings = settingsWith('value b, row b');
+    appendFileSync(path.join(directory, 'keys'), `lost: ${id}\n`);
+    const kask = await Application.start(settings);
+    await kask.http.get(kask.path(MARK)).expect(404);
+    await kask.stop();
+  }
 });

@@ -8,7 +8,6 @@ import { bootstrap } from '../../../src/application.js';
 import { SettingsSource } from '../../../src/config/reader/settings-source.js';
 import { ServersService } from '../../../src/http/servers.service.js';
 import { createLogger } from '../../../src/logging/logger.js';
-import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements/statements.js';
 import { PROTOCOL } from '../../harness/cassandra/node-client.js';
 import { eventually } from '../../harness/poll.js';
 import {
@@ -156,10 +155,7 @@ async function stopServices(except?: Service): Promise<void> {
 
 const tables = () => [`${first.name}."values"`, `${first.name}.anonymous`, `${second.name}."values"`];
 
-/**
- * Expires every row, and every line of a key record, with a shorter TTL than this. An expired value is a
- * tombstone with its timestamp.
- */
+/** Expires every row with a shorter TTL than this. An expired value is a tombstone with its timestamp. */
 async function expireRows(ttlSeconds: number): Promise<void> {
   for (const table of tables()) {
     const select = `SELECT key, value, TTL(value) AS ttl, WRITETIME(value) AS time FROM ${table}`;
@@ -167,12 +163,6 @@ async function expireRows(ttlSeconds: number): Promise<void> {
     const { rows } = await client.execute(select);
     for (const { key, time } of rows.filter(({ ttl }) => ttl < ttlSeconds))
       await client.execute(expire, [time, key], { prepare: true });
-    const record = rows.find(({ key, ttl }) => key === KEY_RECORD_KEY && ttl >= ttlSeconds);
-    if (!record) continue;
-    const lines = String(record.value).split(/(?<=\n)/);
-    const left = lines.filter((line) => Number.parseInt(line) >= Date.now() + ttlSeconds * 1000).join('');
-    const update = `UPDATE ${table} USING TTL ? SET value = ? WHERE key = ?`;
-    await client.execute(update, [record.ttl, Buffer.from(left), KEY_RECORD_KEY], { prepare: true });
   }
 }
 
@@ -183,17 +173,14 @@ it.each(FENCES)('keeps logins and logouts at each step of "$heading"', async ({ 
   const announced = await startService(settingsOf(heading));
   const postponed = await startService(settingsOf(heading), YEARS_AHEAD);
   const switched = await startService(settingsOf(heading), PAST);
-  // Step 6: the users get a longer TTL than ever before, and all other rows expire. The processes of the
-  // move start again, because they would restore the lines of the key record.
+  // Step 6: the users get a longer TTL than ever before, and all other rows expire.
   const finish = async ([moving, outdated]: Pair, yaml: [string, string], days: number): Promise<Service> => {
     await users.stayLoggedIn(moving, days * DAY_SECONDS);
     await stopServices(outdated);
     await expireRows((days - 1) * DAY_SECONDS);
     const pair = [await startService(yaml[0], PAST), await startService(yaml[1])] as const;
     await users.use('step 7', pair);
-    // Within one table, the key record stops a process with the settings from before the move.
-    if (stays.length > 0) expect(await users.kindsFoundBy(outdated)).toEqual(stays);
-    else await eventually(() => outdated.get(`${LOCAL}any`).expect(503), 30_000);
+    expect(await users.kindsFoundBy(outdated)).toEqual(stays);
     return pair[1];
   };
 

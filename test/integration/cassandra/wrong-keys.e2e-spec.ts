@@ -1,9 +1,10 @@
+import { appendFileSync } from 'node:fs';
 import path from 'node:path';
 import { CassandraCluster } from '../../harness/cassandra/cluster.js';
 import { SERVICE_ROLE } from '../../harness/cassandra/node-client.js';
 import { eventually } from '../../harness/poll.js';
 import { KaskProcess } from '../../harness/service/kask.js';
-import { untilNotReady, untilReady, WITH_REASONS } from '../../harness/service/readiness.js';
+import { readiness, untilNotReady, untilReady, WITH_REASONS } from '../../harness/service/readiness.js';
 import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
@@ -11,6 +12,7 @@ jest.setTimeout(300_000);
 
 const MARK = 'MARKEDSESSIONKEY';
 const TABLE = 'kask."values"';
+const RECORD_KEY = 'kask:keys\0';
 const directory = temporaryDirectory();
 const writer = new KeyFileWriter();
 const running: KaskProcess[] = [];
@@ -67,6 +69,27 @@ async function store(kask: KaskProcess, name: string): Promise<void> {
 const expectStored = (kask: KaskProcess, name: string) =>
   eventually(() => kask.http.get(kask.path(MARK + name)).expect(200, Buffer.from(name)), 30_000);
 
+async function storeAndDelete(kask: KaskProcess): Promise<void> {
+  await store(kask, 'visitor');
+  await eventually(async () => expect(await readRecord()).toMatch(/:b\b/));
+  await kask.http.delete(kask.path(`${MARK}visitor`)).expect(204);
+  await kask.stop();
+}
+
+async function readRecord(): Promise<string> {
+  const { rows } = await cluster.execute(`SELECT value FROM ${TABLE} WHERE key = ?`, [RECORD_KEY]);
+  return String(rows[0]?.value);
+}
+
+/** Waits until a process has found other keys in the record, and checks that it still serves. */
+async function expectConflict(kask: KaskProcess): Promise<void> {
+  await eventually(async () => {
+    await kask.http.get(kask.path('absent')).expect(404);
+    expect((await kask.http.get('/metrics')).text).toMatch(/^kask_storage_key_conflicts_total [1-9]/m);
+  }, 20_000);
+  await store(kask, 'after');
+}
+
 /** Changes the key file, and returns the faults of the reload. */
 async function reload(kask: KaskProcess, datacenter: string, lines: string): Promise<unknown> {
   const results = () => kask.logs().filter(({ msg }) => msg.includes('encryption keys'));
@@ -91,7 +114,77 @@ it('another datacenter refuses a wrong row secret, until the namespace is empty'
   // The process with the old keys still runs, but stores nothing.
   expect(await run('value a, row b', 'namespace', 'empty', 'other', '--yes')).toMatchObject({ status: 0 });
   await store(wrong, 'bob');
-  await untilNotReady(running[0]!, /`row b`/);
+  await expectConflict(running[0]!);
+});
+
+describe('a site keeps serving, and starts again,', () => {
+  const SITE = 'value a, row a';
+  let site: KaskProcess;
+
+  beforeEach(async () => {
+    await store((site = await start('eqiad', SITE)), 'ada');
+    await eventually(async () => expect(await readRecord()).toContain(':a '));
+  });
+
+  async function expectRestart(name: string): Promise<void> {
+    await stopAll();
+    expect((await run(SITE, 'doctor')).stdout).toMatch(/^ok +encryption keys: /m);
+    await expectStored(await start('codfw', SITE), name);
+    await untilNotReady(await start('eqiad', 'value a, row c'), /`row a`/);
+  }
+
+  it.each(['value b, row b', 'value a, row b'])('after %s has got in after a TRUNCATE', async (lines) => {
+    await cluster.execute(`TRUNCATE ${TABLE}`);
+    await storeAndDelete(await start('codfw', lines));
+    await expectConflict(site);
+    await expectRestart('after');
+  });
+
+  it('after a process has got in with the `lost` line from its log', async () => {
+    const staging = await start('codfw', 'value b, row b');
+    await untilNotReady(staging, /lost: /);
+    appendFileSync(keyFileIn('codfw'), /lost: \w+/.exec((await readiness(staging)).reason!)![0]);
+    await storeAndDelete(staging);
+    await expectConflict(site);
+    await expectRestart('ada');
+  });
+
+  it('after a client of the Go service has overwritten the record', async () => {
+    const forged = Buffer.from('never 00000000000000bb:b 00000000000000cc:b\nnever - -\n');
+    await cluster.execute(`INSERT INTO ${TABLE} (key, value) VALUES (?, ?)`, [RECORD_KEY, forged]);
+    await expectConflict(site);
+    await eventually(async () => expect(await readRecord()).toContain(':a '));
+    await expectRestart('ada');
+  });
+
+  it('after a canary with one more value key', async () => {
+    await storeAndDelete(await start('codfw', `value b, ${SITE}`));
+    await expectRestart('ada');
+  });
+});
+
+it('`previous` is needed until a session without expiry is deleted, for doctor and for a start', async () => {
+  const old = await start('eqiad', 'none', { default_ttl: 0 });
+  await store(old, 'ada');
+  await eventually(async () => expect(await readRecord()).toContain('never'));
+  await stopAll();
+  const move = { previous: { key_file: 'none', until: '2000-01-01' } };
+  async function doctor(): Promise<string> {
+    const command = KaskProcess.spawn(
+      { ...settingsIn('codfw', 'value a, row a'), ...move },
+      { args: ['doctor'] },
+    );
+    await command.exited;
+    return command.stdout;
+  }
+  const moving = await start('eqiad', 'value a, row a', move);
+  await store(moving, 'bob');
+  const finished = await start('codfw', 'value a, row a');
+  await untilNotReady(finished, /without expiry that are not encrypted/);
+  expect(await doctor()).toMatch(/^ok +previous: needed/m);
+  await moving.http.delete(moving.path(`${MARK}ada`)).expect(204);
+  expect(await doctor()).toMatch(/^warn +previous: not needed/m);
+  await expectStored(finished, 'bob');
 });
 
 it('a rolling rotation keeps every session, and its rollback stops at a key that is needed', async () => {
@@ -132,7 +225,7 @@ it('encrypted sessions without a record are found on any page of the sample', as
   expect(await reload(kask, 'eqiad', 'value b, value a, row a')).toBeUndefined();
   await store(kask, 'ada');
   await stopAll();
-  await cluster.execute(`DELETE FROM ${TABLE} WHERE key = ?`, ['kask:keys\0']);
+  await cluster.execute(`DELETE FROM ${TABLE} WHERE key = ?`, [RECORD_KEY]);
   for (const lines of ['value a, row a', 'value b, row a'])
     await untilNotReady(await start('eqiad', lines), /need the value key with the id/);
   expect((await run('value b, value a, row a', 'doctor')).stdout).toMatch(

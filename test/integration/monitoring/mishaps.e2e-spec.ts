@@ -292,6 +292,10 @@ const FAULTS: Record<string, [Site, Expected]> = {
       says: '2 different secrets for the line "row a" of /keys.',
     },
   ],
+  'a process with other keys in the table': [
+    inOneProcess({ kask_storage_key_conflicts_total: 0.02 }),
+    { alerts: ['EncryptionKeysConflict'], endsAfter: 16 },
+  ],
   'a missing key': [
     inOneProcess({ [undecryptable('unknown_key')]: 0.1, [requests(500)]: 0.1 }),
     {

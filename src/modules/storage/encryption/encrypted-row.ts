@@ -5,7 +5,7 @@ import {
   HEADER_BYTES,
   hkdfExpand,
   type KeyName,
-  MAGIC,
+  readValueKeyId,
   type ValueKey,
 } from './encryption-keys.js';
 
@@ -60,24 +60,20 @@ export class EncryptedRow implements Row {
   /** The keys with which `encrypt` stores the session. */
   readonly keys: { readonly row: KeyName; readonly value: KeyName };
   readonly writtenFrom: number;
-  private readonly valueKeys: readonly ValueKey[];
-  private readonly lostKeyIds: readonly string[];
 
   constructor(
     private readonly session: string,
-    place: { table: string; writtenFrom: number } & EncryptionKeys,
+    private readonly place: { table: string; writtenFrom: number } & EncryptionKeys,
   ) {
     this.table = place.table;
     this.key = ROW_PREFIX + createHmac('sha256', place.row.secret).update(session).digest('base64url');
     this.keys = { row: place.row, value: place.values[0]! };
     this.writtenFrom = place.writtenFrom;
-    this.valueKeys = place.values;
-    this.lostKeyIds = place.lost;
   }
 
   /** Returns the bytes to store, encrypted with the first value key of the key file. */
   encrypt(value: Buffer): Buffer {
-    const key = this.valueKeys[0]!;
+    const key = this.place.values[0]!;
     const stored = Buffer.allocUnsafe(OVERHEAD_BYTES + value.length);
     key.header.copy(stored);
     randomFillSync(stored, HEADER_BYTES, NONCE_BYTES);
@@ -95,9 +91,10 @@ export class EncryptedRow implements Row {
    * @throws DecryptionError if the value is damaged, or the key file does not have its key
    */
   decrypt(stored: Buffer): { value: Buffer; key: KeyName } {
-    if (stored.length < OVERHEAD_BYTES) throw new DecryptionError('damaged');
-    const key = this.valueKeys.find(({ header }) => header.compare(stored, 0, HEADER_BYTES) === 0);
-    if (!key) throw this.createMissingKeyError(stored);
+    const id = readValueKeyId(stored);
+    if (!id || stored.length < OVERHEAD_BYTES) throw new DecryptionError('damaged');
+    const key = this.place.values.find((each) => each.id === id);
+    if (!key) throw new DecryptionError(this.place.lost.includes(id) ? 'lost_key' : 'unknown_key', id);
     const options = { authTagLength: TAG_BYTES };
     const decipher = createDecipheriv(ALGORITHM, this.deriveKey(key), nonceOf(stored), options);
     decipher.setAAD(this.authenticatedData(key));
@@ -109,12 +106,6 @@ export class EncryptedRow implements Row {
       throw new DecryptionError('damaged');
     }
     return { value, key };
-  }
-
-  private createMissingKeyError(stored: Buffer): DecryptionError {
-    if (MAGIC.compare(stored, 0, MAGIC.length) !== 0) return new DecryptionError('damaged');
-    const id = stored.toString('hex', MAGIC.length, HEADER_BYTES);
-    return new DecryptionError(this.lostKeyIds.includes(id) ? 'lost_key' : 'unknown_key', id);
   }
 
   private deriveKey({ pseudorandom }: ValueKey): Buffer {

@@ -9,7 +9,6 @@ import { StartError } from '../../../config/start-error.js';
 import {
   deriveValueKey,
   type EncryptionKeyFile,
-  type EncryptionKeys,
   hkdfExpand,
   readKeys,
   type ValueKey,
@@ -50,7 +49,6 @@ export class EncryptionKeysService {
     if (!keys) throw new StartError(`${path}: ${faults.join('; ')}`);
     const file = { keys };
     if (this.files.size === 0) this.exposeMetrics();
-    this.initializeReads(keys);
     this.files.set(path, file);
     this.reportKeys();
     const msg = 'cannot use the new encryption keys: the old ones stay in use';
@@ -65,35 +63,22 @@ export class EncryptionKeysService {
 
   /**
    * A file that is invalid, or lacks keys that stored sessions need, leaves the old keys in use. Sessions
-   * expire and outages end, so a valid file is tried again once a second, until it is accepted or replaced.
+   * expire, so a valid file is tried again once a second, until it is accepted or replaced.
    */
-  private async reload(path: string, file: EncryptionKeyFile): Promise<Refusal | void> {
-    const tables = this.keyCheck.tablesOf(file);
-    const outages = await Promise.all(tables.map((table) => table.refresh()));
-    // From here on nothing waits, so no write can begin between the check and the change of the keys.
+  private reload(path: string, file: EncryptionKeyFile): Refusal | void {
     const { keys, faults } = readKeys(path);
     if (!keys) return { faults };
-    faults.push(...tables.flatMap((table, i) => outages[i] ?? table.checkReload(file, keys)));
+    const tables = this.keyCheck.tablesOf(file);
+    faults.push(...tables.flatMap((table) => table.checkReload(file, keys)));
     if (faults.length > 0) return { faults, retrySeconds: 1 };
-    this.initializeReads(keys);
     file.keys = keys;
-    for (const table of tables) table.forgetRefusal();
+    for (const table of tables) if (table.verdict !== 'accepted') table.verdict = 'unchecked';
     this.reportKeys();
-    const values = keys.values.map(({ name }) => name).join(', ');
-    this.logger.info({
-      msg: 'encryption keys reloaded',
-      values,
-      row: keys.row.name,
-      lost: keys.lost.join(', '),
-    });
+    const [values, lost] = [keys.values.map(({ name }) => name).join(', '), keys.lost.join(', ')];
+    this.logger.info({ msg: 'encryption keys reloaded', values, row: keys.row.name, lost });
   }
 
-  /** Starts the counters at 0, which also shows that this process has the keys. */
-  private initializeReads({ row, values }: EncryptionKeys): void {
-    for (const { name: key } of values) this.reads.inc({ row: row.name, key }, 0);
-  }
-
-  /** Reports a fingerprint of each secret in use, so that the secrets of processes can be compared. */
+  /** Reports a fingerprint of each secret in use, so that processes can be compared, and starts its counter. */
   private reportKeys(): void {
     this.keyInfo.reset();
     for (const [file, { keys }] of this.files) {
@@ -104,13 +89,12 @@ export class EncryptionKeysService {
       // A plain HMAC with the row secret would be the start of a session's row key.
       report('row', deriveValueKey(keys.row));
       for (const key of keys.values) report('value', key);
+      for (const { name } of keys.values) this.reads.inc({ row: keys.row.name, key: name }, 0);
     }
   }
 
   private exposeMetrics(): void {
-    register.registerMetric(this.reads);
-    register.registerMetric(this.failures);
-    register.registerMetric(this.keyInfo);
+    for (const metric of [this.reads, this.failures, this.keyInfo]) register.registerMetric(metric);
     this.reads.inc(UNENCRYPTED, 0);
     for (const reason of ['unknown_key', 'lost_key', 'damaged']) this.failures.inc({ reason }, 0);
   }

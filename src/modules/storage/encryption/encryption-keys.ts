@@ -5,7 +5,7 @@ import { type KeyFile, type NamedSecret, readEncryptionKeys } from '../../../con
  * The start of every encrypted value. The first byte occurs in no UTF-8 text, and the second is the number of
  * the format.
  */
-export const MAGIC = Buffer.from([0xff, 0x01]);
+const MAGIC = Buffer.from([0xff, 0x01]);
 /** Size of the id by which a stored value names its encryption key. */
 const ID_BYTES = 8;
 export const HEADER_BYTES = MAGIC.length + ID_BYTES;
@@ -52,6 +52,12 @@ export function readKeys(file: string): KeyFile<EncryptionKeys> {
   if (!keys) return { faults };
   const row = { ...keys.row, id: deriveValueKey(keys.row).id };
   return { keys: { ...keys, row, values: keys.values.map(deriveValueKey) }, faults };
+}
+
+/** Returns the id of the key that has encrypted a stored value, or undefined if the value has no header. */
+export function readValueKeyId(stored: Buffer): string | undefined {
+  const hasHeader = stored.length > HEADER_BYTES && MAGIC.compare(stored, 0, MAGIC.length) === 0;
+  return hasHeader ? stored.toString('hex', MAGIC.length, HEADER_BYTES) : undefined;
 }
 
 /**

@@ -3,7 +3,7 @@ import path from 'node:path';
 import type { TestingModule } from '@nestjs/testing';
 import * as fc from 'fast-check';
 import { PinoLogger } from 'nestjs-pino';
-import { register } from 'prom-client';
+import { type Counter, register } from 'prom-client';
 import { SimulatedCassandra } from '../../../../test/harness/cassandra/simulated-cassandra.js';
 import { KeyFileWriter } from '../../../../test/harness/storage/key-file-writer.js';
 import { MemoryTableStore } from '../../../../test/harness/storage/memory-table-store.js';
@@ -17,9 +17,10 @@ import { SessionRepository } from '../session.repository.js';
 import { SessionStore } from '../session.store.js';
 import { StorageError } from '../storage-error.js';
 import { StorageModule } from '../storage.module.js';
-import { TableStore } from '../table.store.js';
+import { type StoredRow, TableStore } from '../table.store.js';
 import { EncryptionKeysService } from './encryption-keys.service.js';
 import { KeyCheckService } from './key-check.service.js';
+import { inspectKeys } from './key-inspection.js';
 
 const HOUR = 3_600;
 const VALUE = Buffer.from('value');
@@ -31,6 +32,8 @@ const writer = new KeyFileWriter();
 const modules: TestingModule[] = [];
 let cassandra: SimulatedCassandra;
 let tables: MemoryTableStore;
+/** How many rows a sample has at most. */
+let sampleLimit: number;
 let fileCount = 0;
 
 beforeEach(() => {
@@ -45,6 +48,22 @@ afterEach(async () => {
 function emptyStorage(): void {
   cassandra = new SimulatedCassandra();
   tables = new MemoryTableStore();
+  jest.spyOn(tables, 'sampleRows').mockImplementation(sampleRows);
+  sampleLimit = Infinity;
+}
+
+function sampleRows(table: string, visit: (row: StoredRow) => void): Promise<void> {
+  const rows = [...cassandra.rows].flatMap(([id, { value, ttlSeconds = 0, timestamp }]) => {
+    const left = ttlSeconds && Math.ceil(timestamp / 1e6 + ttlSeconds - Date.now() / 1e3);
+    const isLive = value && id.startsWith(`${table}/`) && (ttlSeconds === 0 || left > 0);
+    return isLive ? { key: id.slice(table.length + 1), value, ttlSeconds: left } : [];
+  });
+  return Promise.resolve(rows.slice(0, sampleLimit).forEach(visit));
+}
+
+function truncate(): void {
+  cassandra.rows.clear();
+  tables.records.clear();
 }
 
 async function stopAll(): Promise<void> {
@@ -72,6 +91,7 @@ async function start(lines: string, more: object = {}) {
   modules.push(module);
   const repository = module.get(SessionRepository);
   const gauge = register.getSingleMetric('kask_reload_refused')!;
+  const conflicts = register.getSingleMetric('kask_storage_key_conflicts_total') as Counter;
   const errors = jest.spyOn(PinoLogger.prototype, 'error').mockClear();
   const at = (key: string) => ({
     key,
@@ -83,9 +103,10 @@ async function start(lines: string, more: object = {}) {
     file,
     probe: () => module.get(KeyCheckService).probe(),
     get: async (key: string) => (await repository.get(at(key)))?.value,
-    set: (key: string, ttlSeconds = HOUR) => repository.set(at(key), VALUE, ttlSeconds),
+    set: (key: string, ttlSeconds = HOUR) => repository.set(at(key), VALUE, ttlSeconds).then(settle),
     renew: (key: string, ttlSeconds = HOUR) => repository.renew(at(key), ttlSeconds),
     logOut: (key: string) => repository.delete(at(key), { isFinal: true }),
+    conflicts: async () => (await conflicts.get()).values[0]?.value,
     faults: () => errors.mock.calls.flatMap(([line]) => (line as { faults: string[] }).faults),
     /** Returns the names of the value keys after the next reload, and whether that was refused. */
     async reload(next?: string) {
@@ -102,6 +123,8 @@ async function start(lines: string, more: object = {}) {
 }
 
 const pass = (seconds: number) => jest.advanceTimersByTimeAsync(seconds * 1_000);
+/** Lets the work in the background end. */
+const settle = async () => void (await pass(0));
 const passQuickly = (seconds: number) => jest.setSystemTime(Date.now() + seconds * 1_000);
 const previous = (lines: string, until = PAST) => ({ previous: { key_file: keyFile(lines), until } });
 
@@ -117,14 +140,14 @@ async function storeWith(lines: string, ttlSeconds = HOUR): Promise<void> {
   await stopAll();
 }
 
-/** Turns the sessions into those of a table that has no record. */
-function forgetRecord(): void {
-  tables.records.clear();
-  tables.rows = [...cassandra.rows].map(([id, { value, ttlSeconds }]) => ({
-    key: id.slice(id.indexOf('/') + 1),
-    value: value!,
-    ttlSeconds: ttlSeconds!,
-  }));
+const forgetRecord = () => tables.records.clear();
+const overwriteRecord = (text: string) =>
+  tables.records.set('kask.values', { value: Buffer.from(text), ttlSeconds: 0 });
+
+/** Returns what `doctor` finds with these keys. */
+function inspect(lines: string, more: object = {}) {
+  const encryption = lines === 'none' ? undefined : { key_file: keyFile(lines) };
+  return inspectKeys(Object.assign(new Settings(), { encryption }, more), 'kask.values', tables);
 }
 
 describe('a start', () => {
@@ -156,6 +179,7 @@ describe('a start', () => {
       expect(result).toMatchObject({
         reason: { kind: 'unavailable', message: expect.stringMatching(message) as string },
       });
+    expect((await inspect(wrong)).faults).toHaveLength(1);
     expect(await (await start(right)).get('ada')).toEqual(VALUE);
   });
 
@@ -225,6 +249,68 @@ describe('a start', () => {
     expect(await kask.get('ada')).toEqual(VALUE);
   });
 
+  it('with the right keys needs no sample', async () => {
+    await storeWith('value a, row a');
+    const sample = jest.spyOn(tables, 'sampleRows').mockClear();
+    await (await start('value b, value a, row a')).probe();
+    expect(sample).not.toHaveBeenCalled();
+  });
+
+  it('is not refused for a session whose key and value look encrypted', async () => {
+    await storeWith('value a, row a');
+    const [encrypted] = [...cassandra.rows];
+    truncate();
+    await storeWith('none');
+    cassandra.rows.set(...encrypted!);
+    await expect((await start('none')).probe()).resolves.toBeUndefined();
+  });
+
+  it('checks the table of every namespace', async () => {
+    const namespaces = { own: { keys: ['own'], table: 'own' } };
+    await (await start('value a, row a', { namespaces })).set('own');
+    await expect((await start('none', { namespaces })).probe()).rejects.toThrow('kask.own has sessions');
+  });
+
+  it('checks the keys that a reload brings while the record is read', async () => {
+    await storeWith('value a, row a');
+    const record = tables.records.get('kask.values');
+    const read = Promise.withResolvers<typeof record>();
+    jest.spyOn(tables, 'readKeyRecord').mockReturnValueOnce(read.promise);
+    const kask = await start('value a, row a');
+    const probe = kask.probe();
+    await kask.reload('value a, row b');
+    read.resolve(record);
+    await expect(probe).rejects.toThrow('`row a`');
+  });
+
+  it('without a sample, serves only with keys that the record names', async () => {
+    await storeWith('value b, row b');
+    await storeWith('value a, lost b, row a');
+    jest.spyOn(tables, 'sampleRows').mockRejectedValue(OUTAGE);
+    const [site, stranger] = [await start('value a, row a'), await start('value c, row c')];
+    for (let i = 0; i < 3; i++) for (const kask of [site, stranger]) await poll(kask);
+    expect(await site.get('ada')).toEqual(VALUE);
+    await expect(stranger.get('ada')).rejects.toThrow('`row a`');
+    expect((await inspect('value a, row a')).faults).toEqual([]);
+  });
+
+  it('needs `previous` until a session without expiry is deleted, as doctor says', async () => {
+    await storeWith('none', 0);
+    const moving = await start('value a, row a', previous('none'));
+    await moving.set('bob');
+    const finished = await start('value a, row a');
+    await expect(finished.probe()).rejects.toThrow('without expiry');
+    expect((await inspect('value a, row a', previous('none'))).faultWithoutPrevious).toMatch(
+      'without expiry',
+    );
+    await moving.logOut('ada');
+    expect(await inspect('value a, row a', previous('none'))).toMatchObject({
+      faultWithoutPrevious: undefined,
+    });
+    await poll(finished);
+    expect(await finished.get('bob')).toEqual(VALUE);
+  });
+
   it('confirms nothing while the record cannot be read, and checks it afterwards', async () => {
     await storeWith('value a, row a');
     const read = jest.spyOn(tables, 'readKeyRecord').mockRejectedValue(OUTAGE);
@@ -251,8 +337,8 @@ describe('a table without a record', () => {
     await storeWith(right);
     forgetRecord();
     await expect((await start(wrong)).probe()).rejects.toThrow(message);
-    await (await start(right)).probe();
-    tables.rows = [];
+    await poll(await start(right));
+    await poll(await start(right));
     await expect((await start(wrong)).probe()).rejects.toThrow(message);
   });
 
@@ -300,13 +386,13 @@ describe('a table without a record', () => {
     expect(await kask.get('ada')).toEqual(VALUE);
   });
 
-  it('serves reads and logouts, but no write, while the record cannot be written', async () => {
+  it('serves while the record cannot be written', async () => {
     await storeWith('none');
     forgetRecord();
     jest.spyOn(tables, 'writeKeyRecord').mockRejectedValue(OUTAGE);
     const kask = await start('none');
     expect([await kask.get('ada'), await kask.logOut('ada')]).toEqual([VALUE, 'ok']);
-    await expect(kask.set('bob')).rejects.toBe(OUTAGE);
+    await expect(kask.set('bob')).resolves.toBeUndefined();
   });
 
   it('is served by a refused process after it has been emptied', async () => {
@@ -314,40 +400,106 @@ describe('a table without a record', () => {
     forgetRecord();
     const kask = await start('value a, row a');
     await expect(kask.probe()).rejects.toThrow(StorageError);
-    tables.rows = [];
+    truncate();
     for (let i = 0; i < 3; i++) await poll(kask);
     await expect(kask.set('bob')).resolves.toBeUndefined();
   });
 });
 
-describe('a running process', () => {
-  it('stops once another one has stored sessions that it would not find, and does not stop that one', async () => {
-    const [first, second] = [await start('value a, row a'), await start('value a, row b')];
-    await Promise.all([first.probe(), second.probe()]);
-    await first.set('ada');
-    await expect(second.set('bob')).rejects.toThrow('`row a`');
-    await expect(second.logOut('ada')).rejects.toThrow('`row a`');
-    await poll(first);
-    expect(await first.get('ada')).toEqual(VALUE);
-  });
+describe.each([
+  ['value a, row a', 'value b, row b'],
+  ['value a, row a', 'value a, row b'],
+  ['value a, row a', 'none'],
+  ['none', 'value b, row b'],
+])('a site with %s, beside a stranger with %s,', (right, wrong) => {
+  /** The stranger stores a session without expiry, deletes it, and stops. */
+  async function visit(): Promise<void> {
+    const stranger = await start(wrong);
+    await stranger.set('visitor', 0);
+    await stranger.logOut('visitor');
+    await modules.pop()!.close();
+  }
 
-  it('with the settings from before a move stops at its next probes', async () => {
-    const old = await start('none');
-    await old.set('ada');
-    await (await start('value a, row a', previous('none'))).set('bob');
-    await poll(old);
-    await expect(old.probe()).rejects.toThrow('no key file');
-  });
-
-  it('stays ready if only the table of a namespace is refused', async () => {
-    const namespaces = { own: { keys: ['own'], table: 'own' } };
-    const kask = await start('none', { namespaces });
-    await kask.probe();
-    await (await start('value a, row a', { namespaces })).set('own');
+  async function expectRestart(): Promise<void> {
+    await stopAll();
+    expect((await inspect(right)).faults).toEqual([]);
+    const kask = await start(right);
+    expect(await kask.get('ada')).toEqual(VALUE);
     await poll(kask);
-    await expect(kask.get('own')).rejects.toThrow('kask.own has sessions');
-    await expect(kask.probe()).resolves.toBeUndefined();
-    await expect((await start('none', { namespaces })).probe()).rejects.toThrow('kask.own has sessions');
+    expect(await kask.conflicts()).toBe(0);
+    await expect((await start('value a, row c')).probe()).rejects.toThrow(StorageError);
+  }
+
+  it('goes on after a TRUNCATE, counts the conflict once, and starts again', async () => {
+    const site = await start(right);
+    await site.set('before');
+    truncate();
+    await visit();
+    await site.set('ada');
+    for (let i = 0; i < 2; i++) await poll(site);
+    await site.probe();
+    expect([await site.get('ada'), await site.conflicts()]).toEqual([VALUE, 1]);
+    await expectRestart();
+  });
+
+  it('starts if the stranger was the first in the table', async () => {
+    await visit();
+    await storeWith(right);
+    await expectRestart();
+  });
+
+  it('goes on while the stranger does, and both count the conflict', async () => {
+    const both = [await start(right), await start(wrong)];
+    for (const kask of both) await kask.probe();
+    for (const kask of both) await kask.set('ada');
+    for (const kask of both) await poll(kask);
+    for (const kask of both) expect([await kask.get('ada'), await kask.conflicts()]).toEqual([VALUE, 1]);
+  });
+
+  it.each<[string, (strangers: string) => unknown]>([
+    ['deleted', forgetRecord],
+    ['overwritten with other bytes', () => overwriteRecord('a:1:{}')],
+    ["overwritten with the stranger's", overwriteRecord],
+  ])('restores a record that a client of the Go service has %s', async (_, damage) => {
+    await visit();
+    const strangers = String(tables.records.get('kask.values')!.value);
+    truncate();
+    const site = await start(right);
+    await site.set('ada');
+    damage(strangers);
+    await poll(site);
+    await site.probe();
+    await expectRestart();
+  });
+});
+
+describe('after a canary with one more value key', () => {
+  it('the right file starts once the session of the canary is deleted', async () => {
+    await storeWith('value a, row a');
+    const canary = await start('value b, value a, row a');
+    await canary.set('bob');
+    await expect((await start('value a, row a')).probe()).rejects.toThrow('`value b`');
+    await canary.logOut('bob');
+    expect(await (await start('value a, row a')).get('ada')).toEqual(VALUE);
+  });
+
+  it('a process whose sample misses the key fails only the reads of its sessions', async () => {
+    await storeWith('value a, row a');
+    await (await start('value b, value a, row a')).set('bob');
+    sampleLimit = 1;
+    const kask = await start('value a, row a');
+    expect(await kask.get('ada')).toEqual(VALUE);
+    await expect(kask.get('bob')).rejects.toMatchObject({ reason: 'unknown_key' });
+  });
+});
+
+describe('a running process', () => {
+  it('with the settings from before a move counts a conflict, unlike those of the move', async () => {
+    const [old, moving] = [await start('none'), await start('value a, row a', previous('none'))];
+    await old.set('ada');
+    await moving.set('bob');
+    for (const kask of [old, moving]) await poll(kask);
+    expect([await old.conflicts(), await moving.conflicts()]).toEqual([1, 0]);
   });
 
   it('goes on if another one encrypts with a new value key too early', async () => {
@@ -355,15 +507,19 @@ describe('a running process', () => {
     await kask.set('ada');
     await (await start('value b, value a, row a')).set('bob');
     await poll(kask);
-    expect([await kask.get('ada'), await kask.logOut('bob')]).toEqual([VALUE, 'ok']);
+    expect([await kask.get('ada'), await kask.logOut('bob'), await kask.conflicts()]).toEqual([
+      VALUE,
+      'ok',
+      0,
+    ]);
   });
 
-  it('goes on while the record cannot be read or extended, and asks for it once a second', async () => {
+  it('goes on while the record cannot be read or extended, and asks for it again at its probes', async () => {
     const kask = await start('none');
     await kask.set('ada');
     const read = jest.spyOn(tables, 'readKeyRecord').mockRejectedValue(OUTAGE);
     for (let i = 0; i < 50; i++) await kask.set('ada', 2 * HOUR).then(() => pass(0.1));
-    expect(read).toHaveBeenCalledTimes(5);
+    expect(read).toHaveBeenCalledTimes(1);
     read.mockRestore();
     await poll(kask);
     expect(tables.records.get('kask.values')?.ttlSeconds).toBeGreaterThan(2 * HOUR);
@@ -394,17 +550,16 @@ describe('a running process', () => {
     expect([...cassandra.rows.keys()]).toEqual([expect.stringContaining('/kask:row:')]);
   });
 
-  it('leaves the record alone in an overload, and extends it afterwards', async () => {
+  it('does not poll the record in an overload', async () => {
     const kask = await start('none');
     await kask.set('ada');
     const read = jest.spyOn(tables, 'readKeyRecord');
     const room = jest.spyOn(LoadSheddingService.prototype, 'hasFreeSlot', 'get').mockReturnValue(false);
     await poll(kask);
-    await kask.set('bob', 2 * HOUR);
     room.mockRestore();
     expect(read).not.toHaveBeenCalled();
     await poll(kask);
-    expect(tables.records.get('kask.values')?.ttlSeconds).toBeGreaterThan(2 * HOUR);
+    expect(read).toHaveBeenCalled();
   });
 
   it('reads and changes the record once a minute for a steady load', async () => {
@@ -420,22 +575,9 @@ describe('a running process', () => {
     expect([read.mock.calls.length, write.mock.calls.length]).toEqual([3, 3]);
   });
 
-  it('records its keys again after the table was emptied, but only for a new session', async () => {
-    const kask = await start('value a, row a');
-    await kask.set('ada');
-    tables.records.clear();
-    await poll(kask);
-    await expect((await start('none')).probe()).resolves.toBeUndefined();
-    await kask.set('ada');
-    tables.records.clear();
-    await pass(1);
-    await kask.set('bob').then(() => pass(0));
-    await expect((await start('none')).probe()).rejects.toThrow('`row a`');
-  });
-
   it('records the key of a renewal, and does not prolong the key that it has replaced', async () => {
     await storeWith('value a, row a');
-    await (await start('value b, value a, row a')).renew('ada', 2 * HOUR);
+    await (await start('value b, value a, row a')).renew('ada', 2 * HOUR).then(settle);
     await expect((await start('value a, row a')).probe()).rejects.toThrow('`value b`');
     passQuickly(HOUR + 61);
     expect(await (await start('value b, row a')).get('ada')).toEqual(VALUE);
@@ -487,6 +629,7 @@ describe('a reload', () => {
     const kask = await start('value a, value b, row a');
     await kask.set('ada');
     await (await start('value b, value a, row a')).set('bob');
+    await poll(kask);
     expect(await kask.reload('value a, row a')).toEqual({ keys: 'a,b', isRefused: true });
   });
 
@@ -524,11 +667,18 @@ describe('a reload', () => {
     expect(await kask.reload()).toEqual({ keys, isRefused: false });
   });
 
-  it('waits for the end of an outage', async () => {
+  it('needs no storage', async () => {
     const kask = await start('value a, row a');
-    const read = jest.spyOn(tables, 'readKeyRecord').mockRejectedValue(OUTAGE);
-    expect(await kask.reload('value b, row a')).toEqual({ keys: 'a', isRefused: true });
-    read.mockRestore();
+    await kask.set('ada');
+    jest.spyOn(tables, 'readKeyRecord').mockRejectedValue(OUTAGE);
+    expect(await kask.reload('value b, lost a, row a')).toEqual({ keys: 'b', isRefused: false });
+  });
+
+  it('changes the row secret with the `lost` line from the log', async () => {
+    const kask = await start('value a, row a');
+    await kask.set('ada');
+    await kask.reload('value b, row b');
+    appendFileSync(kask.file, /lost: \w+/.exec(kask.faults()[0]!)![0]);
     expect(await kask.reload()).toEqual({ keys: 'b', isRefused: false });
   });
 });

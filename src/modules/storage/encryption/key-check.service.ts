@@ -1,7 +1,7 @@
 import { Injectable } from '@nestjs/common';
+import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
-import { defaultTable } from '../../../config/namespaces/namespaces.js';
-import { Settings } from '../../../config/settings.js';
+import { Counter } from 'prom-client';
 import { LoadSheddingService } from '../load-shedding/load-shedding.service.js';
 import { TableStore } from '../table.store.js';
 import type { EncryptionKeyFile } from './encryption-keys.js';
@@ -11,24 +11,18 @@ import { TableKeys } from './table-keys.js';
 @Injectable()
 export class KeyCheckService {
   private readonly tables = new Map<string, TableKeys>();
-  private hasSucceeded = false;
 
   constructor(
     private readonly store: TableStore,
     private readonly shedding: LoadSheddingService,
-    private readonly settings: Settings,
     private readonly logger: PinoLogger,
+    @InjectMetric('kask_storage_key_conflicts_total') private readonly conflicts: Counter,
   ) {}
 
   /** Notes that the process keeps sessions in a table with a key file, or without encryption. */
   addPlace(table: string, file: EncryptionKeyFile | undefined): void {
-    const keys =
-      this.tables.get(table) ??
-      new TableKeys(table, this.store, {
-        hasRoom: () => this.shedding.hasFreeSlot,
-        onSampleFailed: ({ message: reason }) =>
-          this.logger.warn({ msg: 'cannot check the keys of older sessions', table, reason }),
-      });
+    const { store, logger, conflicts } = this;
+    const keys = this.tables.get(table) ?? new TableKeys(table, store, { logger, conflicts });
     keys.files.add(file);
     this.tables.set(table, keys);
   }
@@ -44,14 +38,11 @@ export class KeyCheckService {
   }
 
   /**
-   * The part of the storage probe that rejects with a StorageError for wrong keys. It also keeps the records
-   * up to date. After its first success, only the default table counts: a fault of one namespace must not
-   * make all running processes unready.
+   * The part of the storage probe that rejects with a StorageError for wrong keys. Except in an overload, it
+   * also keeps the records up to date.
    */
   async probe(): Promise<void> {
-    for (const keys of this.tables.values()) keys.poll();
-    const tables = this.hasSucceeded ? [defaultTable(this.settings)] : [...this.tables.keys()];
-    await Promise.all(tables.map((table) => this.keysOf(table).assertAccepted()));
-    this.hasSucceeded = true;
+    if (this.shedding.hasFreeSlot) for (const keys of this.tables.values()) keys.poll();
+    await Promise.all(this.tables.values().map((keys) => keys.assertAccepted()));
   }
 }

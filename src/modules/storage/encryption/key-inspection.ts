@@ -1,32 +1,65 @@
 import { resolveNamespaces } from '../../../config/namespaces/namespaces.js';
 import { NOT_ENCRYPTED } from '../../../config/sections/namespace-settings.js';
 import type { Settings } from '../../../config/settings.js';
-import type { KeyFindings, TableReader } from '../table.store.js';
-import { readKeys } from './encryption-keys.js';
-import { findKeyFaults, type KeysOfPlaces } from './key-faults.js';
-import { KeyRecord, type KeyUse } from './key-record.js';
+import type { KeyFindings, StoredRow, TableReader } from '../table.store.js';
+import { ROW_PREFIX } from './encrypted-row.js';
+import { readKeys, readValueKeyId } from './encryption-keys.js';
+import { canRead, findKeyFaults, type KeysOfPlaces } from './key-faults.js';
+import { expiryOf, type KeyUse, mergeUses, parseRecord } from './key-record.js';
 
-/** Compares the key files with the keys that the sessions of a table need. Writes nothing. */
+/**
+ * The rule by which a process starts to serve a table: it does so if there are no faults (ADR 0035). An entry
+ * of the record outlasts deleted sessions, so it counts only if a sample of the rows has a session with its
+ * value key. Without a record, the sample decides. `sampleError` is set if a sample was needed, and has failed.
+ */
+export async function checkKeys(reader: TableReader, table: string, places: KeysOfPlaces) {
+  const recorded = parseRecord(await reader.readKeyRecord(table));
+  const own = recorded.filter((use) => canRead(use, places));
+  const isEvident = recorded.length > 0 && findKeyFaults(recorded, places).length === 0;
+  const { sampled, sampleError } = isEvident ? { sampled: [] } : await sampleKeys(reader, table);
+  // Rows do not reveal their row secret. If a value key was used with several, any of them may be right.
+  const isNeeded = ({ value }: KeyUse): boolean =>
+    sampled.some((use) => use.value?.id === value?.id) &&
+    !own.some((use) => use.row && use.value?.id === value?.id);
+  // Without a sample, the record refuses only a process that it does not name.
+  const needed = sampleError && own.length === 0 ? recorded : recorded.filter(isNeeded);
+  const faults = findKeyFaults(recorded.length > 0 ? needed : sampled, places);
+  return { faults, recorded, sampled, sampleError };
+}
+
+/** Applies `checkKeys` to the key files of these settings, with and without `previous`. Writes nothing. */
 export async function inspectKeys(
   settings: Settings,
   table: string,
   reader: TableReader,
 ): Promise<KeyFindings> {
-  // The error is left out, because that of a scan can quote a session key.
-  const uses = await readUses(reader, table).catch(() => undefined);
-  if (!uses) return { table };
+  const namespaces = resolveNamespaces(settings);
+  const previous = namespaces.flatMap((namespace) => namespace.previous ?? []);
+  function check(places: readonly { table: string; key_file: string }[]) {
+    const files = places.filter((place) => place.table === table).map(({ key_file }) => key_file);
+    const keys = files.map((file) => (file === NOT_ENCRYPTED ? undefined : readKeys(file).keys));
+    // The error is left out, because that of a scan can quote a session key.
+    return checkKeys(reader, table, keys).catch(() => undefined);
+  }
+  const present = await check([...namespaces, ...previous]);
+  if (!present || (present.sampleError && present.recorded.length === 0)) return { table };
+  const afterMove = previous.some((place) => place.table === table) ? await check(namespaces) : undefined;
+  const uses = [...present.recorded, ...present.sampled];
   const isRowUnknown = uses.some(({ value }) => value) && uses.every(({ row }) => !row);
-  return { table, faults: findKeyFaults(uses, keysOfPlaces(settings, table)), isRowUnknown };
+  return { table, faults: present.faults, isRowUnknown, faultWithoutPrevious: afterMove?.faults[0]?.found };
 }
 
-async function readUses(reader: TableReader, table: string): Promise<KeyUse[]> {
-  const { uses } = KeyRecord.parse(await reader.readKeyRecord(table));
-  return uses.length > 0 ? uses : (await KeyRecord.sample(reader, table)).uses;
-}
-
-function keysOfPlaces(settings: Settings, table: string): KeysOfPlaces {
-  return resolveNamespaces(settings)
-    .flatMap((namespace) => (namespace.previous ? [namespace, namespace.previous] : [namespace]))
-    .filter((place) => place.table === table)
-    .map(({ key_file }) => (key_file === NOT_ENCRYPTED ? undefined : readKeys(key_file).keys));
+/** Returns the keys that some live sessions need. A scan that fails after some rows is a smaller sample. */
+async function sampleKeys(
+  reader: TableReader,
+  table: string,
+): Promise<{ sampled: KeyUse[]; sampleError?: Error }> {
+  const uses: KeyUse[] = [];
+  function visit({ key, value, ttlSeconds }: StoredRow): void {
+    const [id, until] = [readValueKeyId(value), expiryOf(ttlSeconds)];
+    if (!key.startsWith(ROW_PREFIX)) uses.push({ until });
+    else if (id) uses.push({ value: { id, name: '' }, until });
+  }
+  const error = await reader.sampleRows(table, visit).catch((error: Error) => error);
+  return { sampled: mergeUses(uses), sampleError: error && uses.length === 0 ? error : undefined };
 }

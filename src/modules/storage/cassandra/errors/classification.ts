@@ -222,7 +222,8 @@ function convertResponseError(error: errors.ResponseError): Error {
   if (isTtlTooLong(error))
     return unavailable(error, 'Cassandra does not accept a TTL of this length (default_ttl, or Kask-TTL)');
   if (cannotReadRoles(error)) return unavailable(error, CANNOT_READ_ROLES_REASON);
-  return unavailable(error, UNAVAILABLE_REASONS.get(error.code));
+  const isReadFailure = error.code === Number(code.readFailure);
+  return unavailable(error, UNAVAILABLE_REASONS.get(error.code), isReadFailure ? 'read_failure' : undefined);
 }
 
 /**
