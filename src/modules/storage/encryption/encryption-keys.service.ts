@@ -78,7 +78,7 @@ export class EncryptionKeysService {
     this.logger.info({ msg: 'encryption keys reloaded', values, row: keys.row.name, lost });
   }
 
-  /** Reports a fingerprint of each secret in use, so that processes can be compared, and starts its counter. */
+  /** Reports the fingerprints by which processes are compared, and starts the counters of reads at 0. */
   private reportKeys(): void {
     this.keyInfo.reset();
     for (const [file, { keys }] of this.files) {

@@ -10,7 +10,7 @@ import { expiryOf, type KeyUse, mergeUses, parseRecord } from './key-record.js';
 /**
  * The rule by which a process starts to serve a table: it does so if there are no faults (ADR 0035). An entry
  * of the record outlasts deleted sessions, so it counts only if a sample of the rows has a session with its
- * value key. Without a record, the sample decides. `sampleError` is set if a sample was needed, and has failed.
+ * value key. Without a record, the sample decides. `sampleError` is set if a needed sample has failed.
  */
 export async function checkKeys(reader: TableReader, table: string, places: KeysOfPlaces) {
   const recorded = parseRecord(await reader.readKeyRecord(table));
