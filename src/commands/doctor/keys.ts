@@ -38,12 +38,9 @@ export function reportKeys(settings: Settings, findings: readonly KeyFindings[])
 
 /** Lists the ids of the keys in each key file, which a `lost` line needs. */
 export function listKeyIds(settings: Settings): CheckResult[] {
-  const files = resolveNamespaces(settings).flatMap(({ key_file, previous }) => [
-    key_file,
-    previous?.key_file,
-  ]);
-  return [...new Set(files)].flatMap((file) => {
-    const keys = file && file !== NOT_ENCRYPTED && readKeys(file).keys;
+  const places = resolveNamespaces(settings).flatMap((each) => [each, each.previous ?? each]);
+  return [...new Set(places.map(({ key_file }) => key_file))].flatMap((file) => {
+    const keys = file !== NOT_ENCRYPTED && readKeys(file).keys;
     if (!keys) return [];
     const values = keys.values.map(({ name, id }) => `value ${name} has the id ${id}`);
     return ok(file, [...values, `row ${keys.row.name} has the id ${keys.row.id}`].join(', '));

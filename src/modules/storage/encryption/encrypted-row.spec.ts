@@ -1,11 +1,11 @@
 import { createSecretKey, hkdfSync, randomBytes } from 'node:crypto';
-import { deriveValueKey, hkdfExpand } from './encryption-keys.js';
+import { deriveKey, hkdfExpand } from './encryption-keys.js';
 import { EncryptedRow } from './encrypted-row.js';
 
 const VALUE = Buffer.from('JSON.5e1f.{"user":"Ada"}');
 const secret = (fill: number) => createSecretKey(Buffer.alloc(32, fill));
-const [current, old] = ['current', 'old'].map((name, i) => deriveValueKey({ name, secret: secret(i) }));
-const rowSecret = { name: 'a', id: '9', secret: secret(9) };
+const [current, old] = ['current', 'old'].map((name, i) => deriveKey({ name, secret: secret(i) }));
+const rowSecret = deriveKey({ name: 'a', secret: secret(9) });
 
 const rowOf = (session: string, keys = [current!, old!], table = 'kask.values'): EncryptedRow =>
   new EncryptedRow(session, { table, row: rowSecret, values: keys, lost: [], writtenFrom: 0 });

@@ -1,12 +1,11 @@
 import { createCipheriv, createDecipheriv, createHmac, randomFillSync } from 'node:crypto';
 import type { Row } from '../session.store.js';
 import {
+  type DerivedKey,
   type EncryptionKeys,
   HEADER_BYTES,
   hkdfExpand,
-  type KeyName,
   readValueKeyId,
-  type ValueKey,
 } from './encryption-keys.js';
 
 /**
@@ -58,7 +57,7 @@ export class EncryptedRow implements Row {
   readonly table: string;
   readonly key: string;
   /** The keys with which `encrypt` stores the session. */
-  readonly keys: { readonly row: KeyName; readonly value: KeyName };
+  readonly keys: { readonly row: DerivedKey; readonly value: DerivedKey };
   readonly writtenFrom: number;
 
   constructor(
@@ -77,7 +76,7 @@ export class EncryptedRow implements Row {
     const stored = Buffer.allocUnsafe(OVERHEAD_BYTES + value.length);
     key.header.copy(stored);
     randomFillSync(stored, HEADER_BYTES, NONCE_BYTES);
-    const cipher = createCipheriv(ALGORITHM, this.deriveKey(key), nonceOf(stored));
+    const cipher = createCipheriv(ALGORITHM, this.deriveAesKey(key), nonceOf(stored));
     cipher.setAAD(this.authenticatedData(key));
     cipher.update(value).copy(stored, VALUE_OFFSET);
     cipher.final();
@@ -90,13 +89,13 @@ export class EncryptedRow implements Row {
    *
    * @throws DecryptionError if the value is damaged, or the key file does not have its key
    */
-  decrypt(stored: Buffer): { value: Buffer; key: KeyName } {
+  decrypt(stored: Buffer): { value: Buffer; key: DerivedKey } {
     const id = readValueKeyId(stored);
     if (!id || stored.length < OVERHEAD_BYTES) throw new DecryptionError('damaged');
     const key = this.place.values.find((each) => each.id === id);
     if (!key) throw new DecryptionError(this.place.lost.includes(id) ? 'lost_key' : 'unknown_key', id);
     const options = { authTagLength: TAG_BYTES };
-    const decipher = createDecipheriv(ALGORITHM, this.deriveKey(key), nonceOf(stored), options);
+    const decipher = createDecipheriv(ALGORITHM, this.deriveAesKey(key), nonceOf(stored), options);
     decipher.setAAD(this.authenticatedData(key));
     decipher.setAuthTag(stored.subarray(-TAG_BYTES));
     const value = decipher.update(stored.subarray(VALUE_OFFSET, -TAG_BYTES));
@@ -108,11 +107,11 @@ export class EncryptedRow implements Row {
     return { value, key };
   }
 
-  private deriveKey({ pseudorandom }: ValueKey): Buffer {
+  private deriveAesKey({ pseudorandom }: DerivedKey): Buffer {
     return hkdfExpand(pseudorandom, 'value', this.session);
   }
 
-  private authenticatedData({ header }: ValueKey): Buffer {
+  private authenticatedData({ header }: DerivedKey): Buffer {
     return Buffer.concat([header, Buffer.from(`${this.table}\0${this.key}`)]);
   }
 }

@@ -6,13 +6,7 @@ import { FileWatch } from '../../../config/reload/file-watch.js';
 import { type Refusal, ReloadService } from '../../../config/reload/reload.service.js';
 import { NOT_ENCRYPTED } from '../../../config/sections/namespace-settings.js';
 import { StartError } from '../../../config/start-error.js';
-import {
-  deriveValueKey,
-  type EncryptionKeyFile,
-  hkdfExpand,
-  readKeys,
-  type ValueKey,
-} from './encryption-keys.js';
+import { type EncryptionKeyFile, hkdfExpand, readKeys } from './encryption-keys.js';
 import { KeyCheckService } from './key-check.service.js';
 
 const FINGERPRINT_BYTES = 4;
@@ -81,16 +75,14 @@ export class EncryptionKeysService {
   /** Reports the fingerprints by which processes are compared, and starts the counters of reads at 0. */
   private reportKeys(): void {
     this.keyInfo.reset();
-    for (const [file, { keys }] of this.files) {
-      const report = (kind: string, { name, pseudorandom }: ValueKey) => {
-        const fingerprint = hkdfExpand(pseudorandom, 'fingerprint').toString('hex', 0, FINGERPRINT_BYTES);
-        this.keyInfo.set({ file, kind, name, fingerprint }, 1);
-      };
-      // A plain HMAC with the row secret would be the start of a session's row key.
-      report('row', deriveValueKey(keys.row));
-      for (const key of keys.values) report('value', key);
-      for (const { name } of keys.values) this.reads.inc({ row: keys.row.name, key: name }, 0);
-    }
+    for (const [file, { keys }] of this.files)
+      for (const key of [keys.row, ...keys.values]) {
+        const kind = key === keys.row ? 'row' : 'value';
+        // A plain HMAC with the row secret would be the start of a session's row key.
+        const fingerprint = hkdfExpand(key.pseudorandom, 'fingerprint').toString('hex', 0, FINGERPRINT_BYTES);
+        this.keyInfo.set({ file, kind, name: key.name, fingerprint }, 1);
+        if (kind === 'value') this.reads.inc({ row: keys.row.name, key: key.name }, 0);
+      }
   }
 
   private exposeMetrics(): void {

@@ -24,8 +24,8 @@ export interface KeyName {
   readonly id: string;
 }
 
-/** An encryption key for values, derived from a `value` line of the key file. */
-export interface ValueKey extends KeyName {
+/** The keys that are derived from a line of the key file. */
+export interface DerivedKey extends KeyName, Readonly<NamedSecret> {
   /** MAGIC and the id of this key, which begin each value that the key encrypts. */
   readonly header: Buffer;
   /** The pseudorandom key of HKDF (RFC 5869, section 2.2). */
@@ -34,9 +34,9 @@ export interface ValueKey extends KeyName {
 
 export interface EncryptionKeys {
   /** The first key encrypts; the others decrypt older values. */
-  readonly values: readonly ValueKey[];
+  readonly values: readonly DerivedKey[];
   /** Hashes session keys into the keys of rows. */
-  readonly row: NamedSecret & KeyName;
+  readonly row: DerivedKey;
   /** Ids of lost keys. An id has no effect while the file has its key. */
   readonly lost: readonly string[];
 }
@@ -50,8 +50,7 @@ export interface EncryptionKeyFile {
 export function readKeys(file: string): KeyFile<EncryptionKeys> {
   const { keys, faults } = readEncryptionKeys(file);
   if (!keys) return { faults };
-  const row = { ...keys.row, id: deriveValueKey(keys.row).id };
-  return { keys: { ...keys, row, values: keys.values.map(deriveValueKey) }, faults };
+  return { keys: { ...keys, row: deriveKey(keys.row), values: keys.values.map(deriveKey) }, faults };
 }
 
 /** Returns the id of the key that has encrypted a stored value, or undefined if the value has no header. */
@@ -70,9 +69,9 @@ export function hkdfExpand(pseudorandom: KeyObject, purpose: string, session = '
 }
 
 /** Derives a key and its id from a secret with HKDF (RFC 5869). Every process gets the same result. */
-export function deriveValueKey({ name, secret }: NamedSecret): ValueKey {
+export function deriveKey({ name, secret }: NamedSecret): DerivedKey {
   const extracted = createHmac('sha256', HKDF_SALT).update(secret.export()).digest();
   const pseudorandom = createSecretKey(extracted);
   const id = hkdfExpand(pseudorandom, 'id').subarray(0, ID_BYTES);
-  return { name, id: id.toString('hex'), header: Buffer.concat([MAGIC, id]), pseudorandom };
+  return { name, secret, id: id.toString('hex'), header: Buffer.concat([MAGIC, id]), pseudorandom };
 }

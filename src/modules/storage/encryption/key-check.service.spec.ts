@@ -256,6 +256,16 @@ describe('a start', () => {
     expect(sample).not.toHaveBeenCalled();
   });
 
+  it.each(WRONG_KEYS.filter(([, , wrong]) => !wrong.startsWith('value a, ') || wrong.endsWith('row a')))(
+    'with %s is refused although the record was overwritten while no process ran',
+    async (_, right, wrong) => {
+      await storeWith(right);
+      overwriteRecord('never 00000000000000bb:b 00000000000000cc:b\n');
+      await expect((await start(wrong)).probe()).rejects.toThrow(StorageError);
+      expect(await (await start(right)).get('ada')).toEqual(VALUE);
+    },
+  );
+
   it('is not refused for a session whose key and value look encrypted', async () => {
     await storeWith('value a, row a');
     const [encrypted] = [...cassandra.rows];

@@ -19,16 +19,10 @@ export class KeyCheckService {
     @InjectMetric('kask_storage_key_conflicts_total') private readonly conflicts: Counter,
   ) {}
 
-  /** Notes that the process keeps sessions in a table with a key file, or without encryption. */
-  addPlace(table: string, file: EncryptionKeyFile | undefined): void {
-    const { store, logger, conflicts } = this;
-    const keys = this.tables.get(table) ?? new TableKeys(table, store, { logger, conflicts });
-    keys.files.add(file);
-    this.tables.set(table, keys);
-  }
-
-  /** Returns the keys of a table that has been passed to `addPlace`. */
+  /** Returns the keys of this process for a table. The first call adds the table to the probe. */
   keysOf(table: string): TableKeys {
+    const { store, logger, conflicts } = this;
+    if (!this.tables.has(table)) this.tables.set(table, new TableKeys(table, store, { logger, conflicts }));
     return this.tables.get(table)!;
   }
 

@@ -10,21 +10,24 @@ import { expiryOf, type KeyUse, mergeUses, parseRecord } from './key-record.js';
 /**
  * The rule by which a process starts to serve a table: it does so if there are no faults (ADR 0035). An entry
  * of the record outlasts deleted sessions, so it counts only if a sample of the rows has a session with its
- * value key. Without a record, the sample decides. `sampleError` is set if a needed sample has failed.
+ * value key. `sampleError` is set if a needed sample has failed.
  */
 export async function checkKeys(reader: TableReader, table: string, places: KeysOfPlaces) {
   const recorded = parseRecord(await reader.readKeyRecord(table));
   const own = recorded.filter((use) => canRead(use, places));
-  const isEvident = recorded.length > 0 && findKeyFaults(recorded, places).length === 0;
+  const isEvident = own.length > 0 && findKeyFaults(recorded, places).length === 0;
   const { sampled, sampleError } = isEvident ? { sampled: [] } : await sampleKeys(reader, table);
   // Rows do not reveal their row secret. If a value key was used with several, any of them may be right.
-  const isNeeded = ({ value }: KeyUse): boolean =>
-    sampled.some((use) => use.value?.id === value?.id) &&
-    !own.some((use) => use.row && use.value?.id === value?.id);
-  // Without a sample, the record refuses only a process that it does not name.
-  const needed = sampleError && own.length === 0 ? recorded : recorded.filter(isNeeded);
-  const faults = findKeyFaults(recorded.length > 0 ? needed : sampled, places);
-  return { faults, recorded, sampled, sampleError };
+  const ownPairs = own.filter(({ row }) => row);
+  const needed = recorded.filter((use) => hasValueKey(sampled, use) && !hasValueKey(ownPairs, use));
+  // A process that the record does not name also has to fit the rows of which the record says nothing.
+  const unrecorded = sampled.filter((use) => !hasValueKey(recorded, use));
+  if (own.length === 0) needed.push(...(sampleError ? recorded : unrecorded));
+  return { faults: findKeyFaults(needed, places), recorded, sampled, sampleError };
+}
+
+function hasValueKey(uses: readonly KeyUse[], { value }: KeyUse): boolean {
+  return uses.some((use) => use.value?.id === value?.id);
 }
 
 /** Applies `checkKeys` to the key files of these settings, with and without `previous`. Writes nothing. */
@@ -50,10 +53,7 @@ export async function inspectKeys(
 }
 
 /** Returns the keys that some live sessions need. A scan that fails after some rows is a smaller sample. */
-async function sampleKeys(
-  reader: TableReader,
-  table: string,
-): Promise<{ sampled: KeyUse[]; sampleError?: Error }> {
+async function sampleKeys(reader: TableReader, table: string) {
   const uses: KeyUse[] = [];
   function visit({ key, value, ttlSeconds }: StoredRow): void {
     const [id, until] = [readValueKeyId(value), expiryOf(ttlSeconds)];
