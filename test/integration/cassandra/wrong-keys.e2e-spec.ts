@@ -1,5 +1,6 @@
 import { appendFileSync } from 'node:fs';
 import path from 'node:path';
+import request from 'supertest';
 import { CassandraCluster } from '../../harness/cassandra/cluster.js';
 import { SERVICE_ROLE } from '../../harness/cassandra/node-client.js';
 import { eventually } from '../../harness/poll.js';
@@ -85,7 +86,8 @@ async function readRecord(): Promise<string> {
 async function expectConflict(kask: KaskProcess): Promise<void> {
   await eventually(async () => {
     await kask.http.get(kask.path('absent')).expect(404);
-    expect((await kask.http.get('/metrics')).text).toMatch(/^kask_storage_key_conflicts_total [1-9]/m);
+    const { text } = await request(kask.management).get('/metrics');
+    expect(text).toMatch(/^kask_storage_key_conflicts_total [1-9]/m);
   }, 20_000);
   await store(kask, 'after');
 }
