@@ -168,7 +168,7 @@ it('a key file that is invalid, or has another row secret, leaves the old keys i
   await get(service, MARK).expect(200);
 
   keyFiles.write(keyFile('keys-0'), ['value a', 'row b']);
-  await service.waitForLog(({ faults }) => String(faults).includes('the secret of `row a`'));
+  await service.waitForLog(({ faults }) => String(faults).includes('needs `row a`'));
   await get(service, MARK).expect(200);
 });
 

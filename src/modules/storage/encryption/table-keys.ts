@@ -83,7 +83,7 @@ export class TableKeys {
       return [`another key file of ${this.table} has the same row secret: restore the \`row\` line`];
     if (this.verdict !== 'accepted') return [];
     if (keys.row.id !== row.id && !keys.lost.includes(row.id))
-      return [`${this.table} uses the secret of \`row ${row.name}\`: restore it, or add \`lost: ${row.id}\``];
+      return [`${this.table} needs \`row ${row.name}\`: restore that line, or add \`lost: ${row.id}\``];
     const needed = mergeUses([...this.recorded, ...this.own]).filter((use) => canRead(use, this.places));
     return findKeyFaults(needed, [keys, ...others]).map(({ found, fix }) => `${this.table} ${found}: ${fix}`);
   }
