@@ -122,6 +122,13 @@ it.each([
   },
 );
 
+it('serves a client after it has evicted more handshakes than the budget holds', async () => {
+  await start('required');
+  for (let i = 0; i < 300; i++) await attack(announcedHello);
+  await eventually(async () => expect(await closedFor('handshake_memory')).toBeGreaterThan(150));
+  expect(await ask(openTls())).toBe('201');
+});
+
 it('refuses a flood of long hellos without an answer, once they fill the budget', async () => {
   await start('required');
   jest.spyOn(performance, 'now').mockReturnValue(performance.now());
