@@ -1,14 +1,4 @@
-import {
-  ArrayNotEmpty,
-  getMetadataStorage,
-  IsArray,
-  IsIn,
-  IsInt,
-  IsOptional,
-  Max,
-  Min,
-  ValidateBy,
-} from 'class-validator';
+import { ArrayNotEmpty, IsArray, IsIn, IsInt, IsOptional, Max, Min, ValidateBy } from 'class-validator';
 
 export type SectionClass = new () => object;
 
@@ -64,32 +54,9 @@ export const NUMBER = /^([+-]?((0|[1-9]\d*)(\.\d*)?|\.\d+)(e[+-]?\d+)?|0x[\da-f]
 /** The settings that the decorators of this file have declared, by section class and property name. */
 const schema = new Map<SectionClass, Map<string, Setting>>();
 
-/**
- * Returns the settings of a section by name: those with a decorator of this file, and those with only rules
- * of class-validator.
- */
-export function collectSettings(section: SectionClass): Map<string, Setting> {
-  const settings = new Map(schema.get(section));
-  // Internal of class-validator: its storage of metadata, which alone lists the rules of a property. Test:
-  // schema.spec.ts, "is read from the file and from the environment".
-  const storage = getMetadataStorage();
-  const rules = storage.groupByPropertyName(storage.getTargetValidationMetadatas(section, '', false, false));
-  for (const [key, ofKey] of Object.entries(rules))
-    if (!settings.has(key)) settings.set(key, inferSetting(ofKey));
-  return settings;
-}
-
-/**
- * Describes a setting that has only rules of class-validator. The names of the rules show which type its text
- * is converted to.
- */
-function inferSetting(rules: { name?: string; constraints?: unknown[] }[]): Setting {
-  const checks = rules.filter(({ name }) => name && name !== 'isOptional');
-  const has = (pattern: RegExp): boolean => checks.some(({ name }) => pattern.test(name!));
-  const words = checks.map(({ name, constraints = [] }) => `${name}(${constraints.join(', ')})`).reverse();
-  const isNumber = has(/^(isInt|isNumber|isPositive|isNegative|min|max)$/);
-  const convert = isNumber ? toNumber : has(/^isBoolean$/) ? toFlag : undefined;
-  return { expected: `a value that passes ${words.join(', ')}`, convert, isList: has(/^(isArray|array)/) };
+/** Returns the settings of a section by name. A property is a setting only with a decorator of this file. */
+export function collectSettings(section: SectionClass): ReadonlyMap<string, Setting> {
+  return schema.get(section) ?? new Map();
 }
 
 /**
@@ -166,7 +133,7 @@ export function IsNamedSections(section: SectionClass, names: Format) {
 function declare(setting: Setting, ...rules: PropertyDecorator[]): PropertyDecorator {
   return (target, key) => {
     const section = target.constructor as SectionClass;
-    schema.set(section, (schema.get(section) ?? new Map<string, Setting>()).set(String(key), setting));
+    schema.getOrInsert(section, new Map()).set(String(key), setting);
     for (const rule of setting.required ? rules : [...rules, IsOptional()]) rule(target, key);
   };
 }
