@@ -14,7 +14,8 @@ export interface SettingsTree {
  */
 export function findChangesForRestart(inUse: Settings, changed: Settings): string[] {
   const comparable = (settings: Settings): SettingsTree => ({
-    ...toTree(settings, (text, setting) => (isPath(setting) ? resolve(text) : text)),
+    ...toTree(settings, (text, setting) => (setting?.isPath ? resolve(text) : text)),
+    embedded: toTree(settings.embedded, (text) => resolve(text)),
     authentication: String(isAuthenticationRequired(settings)),
     authorization: undefined,
   });
@@ -54,10 +55,6 @@ function toTree(
   };
   entries.sort(([a], [b]) => (a < b ? -1 : 1));
   return Object.fromEntries(entries.map(([name, value]) => [name, convert(name, value)]));
-}
-
-function isPath(setting: Setting | undefined): boolean {
-  return setting?.expected.startsWith('the path of ') ?? false;
 }
 
 function hash(text: string): string {

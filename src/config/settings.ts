@@ -8,6 +8,7 @@ import {
   IsFraction,
   IsNamedSections,
   IsOneOf,
+  IsPath,
   IsSection,
   IsText,
   IsWholeNumber,
@@ -19,18 +20,18 @@ const milliseconds = { max: 600000, unit: 'milliseconds' };
 
 export class TlsSettings {
   /** Certificate of the service, followed by the certificates of its authorities. */
-  @IsText({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
+  @IsPath('a PEM file', { required: true, refusesEmpty: true })
   cert!: string;
 
   /** Private key of `tls.cert`, not encrypted. */
-  @IsText({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
+  @IsPath('a PEM file', { required: true, refusesEmpty: true })
   key!: string;
 
   /**
    * Authorities that sign the certificates of clients. A root also trusts every authority below it. To trust
    * only an intermediate authority, mark it with `openssl x509 -addtrust clientAuth`.
    */
-  @IsText({ expected: 'the path of a PEM file', refusesEmpty: true })
+  @IsPath('a PEM file', { refusesEmpty: true })
   client_ca?: string;
 
   /**
@@ -65,7 +66,7 @@ export class ManagementSettings {
   listen_port!: number;
 }
 
-export class LimitsSettings {
+class LimitsSettings {
   /**
    * Maximum number of open client connections. Each one takes 15 KiB of memory, or 70 KiB with TLS. At the
    * limit, a new connection replaces one of the least recently used.
@@ -89,9 +90,9 @@ export class EmbeddedSettings {
   path = './data';
 }
 
-export class EncryptionSettings {
+class EncryptionSettings {
   /** Keys that encrypt sessions and hash session keys. Without it, both are stored as they are. */
-  @IsText({ expected: 'the path of a key file', required: true, refusesEmpty: true })
+  @IsPath('a key file', { required: true, refusesEmpty: true })
   key_file!: string;
 }
 
@@ -109,12 +110,12 @@ export class SyslogSettings {
   facility?: string;
 }
 
-export class LogSettings {
+class LogSettings {
   @IsSection(SyslogSettings)
   syslog?: SyslogSettings;
 }
 
-export class TracingSettings {
+class TracingSettings {
   /** Collector that receives traces by OTLP over HTTP. Replaces `OTEL_EXPORTER_OTLP_ENDPOINT`. */
   @IsText({
     expected: 'an `http` or `https` URL without credentials, query and fragment',
@@ -165,7 +166,7 @@ export class Settings {
    * Unix socket to listen on instead of `listen_address`, without TLS. Its owner and group can connect (mode
    * 0660).
    */
-  @IsText({ expected: 'the path of a Unix socket', refusesEmpty: true })
+  @IsPath('a Unix socket', { refusesEmpty: true })
   listen_socket?: string;
 
   @IsSection(ManagementSettings)
@@ -193,7 +194,7 @@ export class Settings {
   tracing?: TracingSettings;
 
   /** OpenAPI document to serve at `/openapi` instead of the built-in one. */
-  @IsText({ expected: 'the path of a file' })
+  @IsPath('a file')
   openapi_spec?: string;
 
   /**
@@ -237,8 +238,7 @@ export class Settings {
    * Secret for the hashes by which log lines identify sessions. Without this secret, log lines do not
    * identify sessions.
    */
-  @IsText({
-    expected: 'the path of a file with a secret of at least 32 bytes',
+  @IsPath('a file with a secret of at least 32 bytes', {
     emptyWarning: 'is empty: log lines do not identify sessions',
   })
   log_key_file?: string;

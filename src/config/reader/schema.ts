@@ -13,6 +13,8 @@ export interface Setting {
   /** Whether the white space around a value reaches its validation. It always does for a secret. */
   keepsWhiteSpace?: boolean;
   isList?: boolean;
+  /** Whether the value is the path of a file, so that two spellings can mean the same. */
+  isPath?: boolean;
   /** Whether an empty list or section counts as set, because it allows less than a missing one. */
   canBeEmpty?: boolean;
   /**
@@ -76,6 +78,11 @@ export function IsText({
   ...setting
 }: TextOptions & Pick<Setting, 'convert' | 'keepsWhiteSpace'>) {
   return declare(setting, IsAcceptedText(accepts));
+}
+
+/** Declares the path of a file. `kind` completes "the path of …", such as `a PEM file`. */
+export function IsPath(kind: string, options: Options = {}) {
+  return declare({ ...options, expected: `the path of ${kind}`, isPath: true }, IsAcceptedText(Boolean));
 }
 
 /** Declares a date, or a date and time, of RFC 3339. The value stays a string. */

@@ -1,5 +1,5 @@
 import { isCertificateName, parseHostAndPort } from '../addresses.js';
-import { IsFlag, IsSection, IsText, IsTextList, IsWholeNumber } from '../reader/schema.js';
+import { IsFlag, IsPath, IsSection, IsText, IsTextList, IsWholeNumber } from '../reader/schema.js';
 
 const cqlName = {
   expected: '1 to 48 letters, digits and underscores; case matters',
@@ -21,18 +21,15 @@ export class CassandraTlsSettings {
    * Authorities that sign the certificates of the nodes. Enables TLS. The Kask image contains those of Debian
    * in `/etc/ssl/certs/ca-certificates.crt`.
    */
-  @IsText({ expected: 'the path of a PEM file', required: true, refusesEmpty: true })
+  @IsPath('a PEM file', { required: true, refusesEmpty: true })
   ca!: string;
 
   /** Certificate that Kask presents to the nodes. Requires `cassandra.tls.key`. */
-  @IsText({
-    expected: 'the path of a PEM file',
-    emptyWarning: 'is empty: Kask presents no certificate to Cassandra',
-  })
+  @IsPath('a PEM file', { emptyWarning: 'is empty: Kask presents no certificate to Cassandra' })
   cert?: string;
 
   /** Private key of `cassandra.tls.cert`, not encrypted. */
-  @IsText({ expected: 'the path of a PEM file' })
+  @IsPath('a PEM file')
   key?: string;
 
   /**

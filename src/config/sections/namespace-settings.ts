@@ -1,6 +1,6 @@
 import { isBasePath } from '../addresses.js';
 import { keyPatterns } from '../namespaces/key-pattern.js';
-import { IsSection, IsText, IsTextList, IsTimestamp, IsWholeNumber } from '../reader/schema.js';
+import { IsPath, IsSection, IsText, IsTextList, IsTimestamp, IsWholeNumber } from '../reader/schema.js';
 
 /** The format of the `base_uri` settings. `convert` adds a missing `/` at either end. */
 export const basePath = {
@@ -16,7 +16,7 @@ const tableName = {
 
 /** The value of `key_file` for sessions that are stored as they are. */
 export const NOT_ENCRYPTED = 'none';
-const keyFile = { expected: `the path of a key file, or \`${NOT_ENCRYPTED}\`` };
+const keyFile = `a key file, or \`${NOT_ENCRYPTED}\``;
 
 /**
  * How long after `until` renewals leave sessions in the previous place. Another process may still write
@@ -31,7 +31,7 @@ export class PreviousSettings {
   table?: string;
 
   /** Key file that encrypted the sessions before the move, or `none`. Default: the current key file. */
-  @IsText({ ...keyFile, refusesEmpty: true })
+  @IsPath(keyFile, { refusesEmpty: true })
   key_file?: string;
 
   /**
@@ -62,7 +62,7 @@ export class NamespaceSettings {
   table?: string;
 
   /** Key file that encrypts its sessions, or `none`. Default: `encryption.key_file`. */
-  @IsText(keyFile)
+  @IsPath(keyFile)
   key_file?: string;
 
   /** Where the sessions of all its keys were before they moved. */

@@ -52,7 +52,7 @@ const CONNECTION_FIXES: readonly ConnectionFix[] = [
   },
   { reason: /alert certificate required/, fix: 'set cassandra.tls.cert and cassandra.tls.key' },
   {
-    reason: /TLS: .*alert/,
+    reason: /\b(ssl|tls)\w* alert /,
     fix: 'set cassandra.tls.cert to a certificate that the node accepts; see its log',
   },
   {
