@@ -3,6 +3,22 @@ import tseslint from 'typescript-eslint';
 const NO_HTTP = 'Storage and limits know nothing of HTTP. SessionsModule turns their errors into problems.';
 const USE_EXCHANGE = 'Modules know nothing of connections: ask `request.exchange` (src/http/exchange.ts).';
 
+const MANY_ARGUMENTS = {
+  // Constructors get what they need by dependency injection.
+  selector:
+    ':matches(FunctionDeclaration, :not(MethodDefinition[kind="constructor"]) > FunctionExpression)[params.length>3]',
+  message: 'More than three positional arguments: use an options object.',
+};
+const FASTIFY_TYPES = {
+  selector: 'TSModuleDeclaration[id.value="fastify"]',
+  message: 'The state of a request belongs in its Exchange (src/http/exchange.ts).',
+};
+const POLLED_WATCH = {
+  selector:
+    'MemberExpression[property.name="poll"]:matches([object.name=/watch$/i], [object.property.name=/watch$/i])',
+  message: 'A FileWatch reports each change only once: pass it to ReloadService.follow.',
+};
+
 export default tseslint.config(
   { ignores: ['dist', 'data', '.cache', 'coverage', 'clients/*/dist'] },
   {
@@ -29,16 +45,16 @@ export default tseslint.config(
     rules: {
       'max-lines': ['error', { max: 300, skipComments: true }],
       'max-lines-per-function': ['error', { max: 40, skipComments: true }],
-      'no-restricted-syntax': [
-        'error',
-        {
-          // Constructors get what they need by dependency injection.
-          selector:
-            ':matches(FunctionDeclaration, :not(MethodDefinition[kind="constructor"]) > FunctionExpression)[params.length>3]',
-          message: 'More than three positional arguments: use an options object.',
-        },
-      ],
+      'no-restricted-syntax': ['error', MANY_ARGUMENTS, FASTIFY_TYPES, POLLED_WATCH],
     },
+  },
+  {
+    files: ['src/http/exchange.ts', 'src/http/routes/served-on.decorator.ts'],
+    rules: { 'no-restricted-syntax': ['error', MANY_ARGUMENTS, POLLED_WATCH] },
+  },
+  {
+    files: ['src/config/reload/reload.service.ts'],
+    rules: { 'no-restricted-syntax': ['error', MANY_ARGUMENTS, FASTIFY_TYPES] },
   },
   {
     files: ['src/modules/**/*.ts'],

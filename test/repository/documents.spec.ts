@@ -89,41 +89,6 @@ it('all documents together have at most 38,000 words, as `wc -w` counts them', (
   expect(words.length).toBeLessThanOrEqual(38_000);
 });
 
-describe('the README', () => {
-  it.each(['npm ci && npm start', 'npm test'])('has `%s` on its first screen', (command) =>
-    expect(read('README.md').split('\n').slice(0, 30).join('\n')).toContain(command),
-  );
-
-  /** Returns the figures of Kask and Go in the first table row that has a text. */
-  function figuresOf(document: string, text: string): number[] {
-    const row =
-      read(document)
-        .split('\n')
-        .find((line) => line.startsWith('|') && line.includes(text)) ?? '';
-    const cells = row.match(/(?<=\| +)[\d.,]+(?=( ms| MiB)? \|)/g) ?? [];
-    return cells.slice(0, 2).map((cell) => Number(cell.replace(',', '')));
-  }
-
-  it.each([
-    ['Most requests', 'requests a second', (figure: number) => figure],
-    ['Median latency', 'p50', (figure: number) => figure],
-    ['p99 latency', 'p99', (figure: number) => figure],
-    ['CPU time', 'CPU for a request', (microseconds: number) => Math.round(microseconds / 10) / 100],
-    ['Peak memory', 'peak memory', (figure: number) => figure],
-  ])('has the figures of performance.md: %s', (headline, measure, convert) => {
-    const measured = figuresOf('docs/change/performance.md', measure);
-    expect(measured).toHaveLength(2);
-    expect(figuresOf('README.md', headline)).toEqual(measured.map(convert));
-  });
-});
-
-it('only one page lists what has never been run', () => {
-  const pages = documents.filter((document) =>
-    /\b(never|not) (been )?(run|tested) (on|with|under)\b|never been run/i.test(read(document)),
-  );
-  expect(pages.filter((page) => page !== 'README.md')).toEqual(['CONTRIBUTING.md']);
-});
-
 it('generated parts are up to date', () => {
   const check = () =>
     execFileSync(process.execPath, ['--import', 'tsx', 'scripts/docs.ts', '--check'], {

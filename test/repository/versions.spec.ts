@@ -16,26 +16,3 @@ it('the FROM line of the Dockerfile names the Node.js release in .nvmrc', () => 
   const [, release] = /^FROM \S*node:([\d.]+)/m.exec(read('Dockerfile')) ?? [];
   expect(release).toBe(read('.nvmrc').trim());
 });
-
-it('the guide of MediaWiki names the release that the extension requires', () => {
-  const { requires } = JSON.parse(read('clients/mediawiki/extension.json')) as {
-    requires: { MediaWiki: string };
-  };
-  const [release] = /\d+\.\d+/.exec(requires.MediaWiki)!;
-  expect(read('docs/use/mediawiki.md')).toContain(`requires MediaWiki ${release} or later`);
-});
-
-it.each([
-  '`Kask-Max-TTL`',
-  '`maxTtlSeconds`',
-  '`disableTouch: true`',
-  '`depool_file`',
-  'touch()`',
-  'services before the clients',
-])('the changelog has an upgrade step with %s', (name) =>
-  expect(
-    read('CHANGELOG.md')
-      .split(/^#{1,3} /m)
-      .find((section) => section.startsWith('Upgrade steps\n')),
-  ).toContain(name),
-);

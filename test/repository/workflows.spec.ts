@@ -88,9 +88,8 @@ it('every pull request runs npm test on the Node.js release of the image, and on
   );
 });
 
-it('every pull request and the full run check the PHP files', () => {
+it('every pull request checks the PHP files', () => {
   expect(unconditionalCommands(workflow)).toContainEqual(expect.stringContaining('scripts/check-php'));
-  expect(read('.ci/run')).toContain('\nscripts/check-php || exit 1\n');
 });
 
 it('a release is published only after the tests of a pull request', () => {

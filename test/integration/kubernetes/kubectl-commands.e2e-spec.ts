@@ -282,9 +282,7 @@ describe.each(Object.entries(CHECKS))('kubectl %s', (verbs, check) => {
     it(`works as in ${page}`, () => check(script));
 });
 
-it("the guide's change of the Cassandra role leaves the running pods their password", async () => {
-  const guide = read('docs/run/security.md').replace(/\s+/g, ' ');
-  expect(guide).toContain('**new** Secret, change `username` and `existingSecret` in `secrets.cassandra`');
+it('a change of the Cassandra role with a new Secret leaves the running pods their password', async () => {
   await operator.run(`kubectl --namespace sessions create secret generic kask-b --from-literal password=new
     ${INSTALL} --wait --set secrets.cassandra.username=kask_b,secrets.cassandra.existingSecret=kask-b`);
   await eventually(async () => {

@@ -208,11 +208,12 @@ it.each([
   const stopIfDue = () => connections === handshakes && service.onApplicationShutdown();
   for (const days of [-1, -2])
     (await addNode(createTlsServer(validFor(days)))).on('connection', () => (connections++, stopIfDue()));
-  const check = jest.spyOn(NodeCertificatesService.prototype as never, 'check');
+  const timers = jest.spyOn(global, 'setTimeout');
   start();
   stopIfDue();
-  await check.mock.results[0]!.value;
-  check.mockRestore();
+  // The pause before the next check shows that this one has ended.
+  await eventually(() => expect(timers).toHaveBeenCalledWith(expect.anything(), CHECK_INTERVAL_MS), 30_000);
+  timers.mockRestore();
   expect(connections).toBe(handshakes);
   expect(register.getMetricsAsArray()).toEqual([]);
   expect((await unverified.get()).values).toEqual([]);
