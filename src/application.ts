@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type INestApplication, ValidationPipe } from '@nestjs/common';
-import { type NestApplication, NestFactory } from '@nestjs/core';
+import { NestFactory } from '@nestjs/core';
 import { PARAMS_PROVIDER_TOKEN, PinoLogger } from 'nestjs-pino';
 import { AppModule, type AppOptions } from './app.module.js';
 import { Settings } from './config/settings.js';
@@ -62,13 +62,12 @@ export async function stop(
   const { shutdown_delay_ms: delayMs, shutdown_timeout_ms: timeoutMs } = app.get(Settings);
   const { logger } = await app.resolve(PinoLogger);
   const shutdown = app.get(GracefulShutdownService);
+  shutdown.signal = signals.signal;
   const second = signals.second.then((signal) => shutdown.skipDelay(signal));
   const timeout = Promise.race([second, sleep(delayMs, undefined, { ref: false })]).then(() =>
     sleep(timeoutMs, 'timeout'),
   );
-  // Internal of Nest: `close` passes a signal to the shutdown hooks. Test: shutdown.e2e-spec.ts, "reports
-  // that it is not ready, and serves until the delay has passed".
-  const result = await Promise.race([(app as NestApplication).close(signals.signal), timeout]);
+  const result = await Promise.race([app.close(), timeout]);
   if (result === 'timeout') logger.warn('shutdown timed out: the storage was not closed');
   return shutdown.requestsCutOff > 0 ? 1 : 0;
 }

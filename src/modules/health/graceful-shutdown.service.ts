@@ -19,6 +19,8 @@ const QUIET_MS = 1_000;
 export class GracefulShutdownService implements BeforeApplicationShutdown {
   /** The number of requests that were still running when the time for draining ended. */
   requestsCutOff = 0;
+  /** The signal that stops the process. Nest passes one to the hooks only with `enableShutdownHooks`. */
+  signal: string | undefined;
   private readonly delay = new AbortController();
 
   constructor(
@@ -32,7 +34,7 @@ export class GracefulShutdownService implements BeforeApplicationShutdown {
    * Serves for `shutdown_delay_ms`, and then drains the main port. Skips the delay if no signal caused the
    * shutdown, as when a test closes the application.
    */
-  async beforeApplicationShutdown(signal?: string): Promise<void> {
+  async beforeApplicationShutdown(signal = this.signal): Promise<void> {
     const { shutdown_delay_ms: delay_ms, shutdown_timeout_ms: timeoutMs } = this.settings;
     this.readiness.shutDown();
     if (signal) {

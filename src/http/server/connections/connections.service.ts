@@ -76,11 +76,6 @@ export class ConnectionsService {
       endHandshake(connection, socket, server);
     const handshakes = isTls && new Handshakes(server, { maxBytes: handshakeBytes, onFinished });
     server.on('connection', (socket: Socket) => {
-      // After a reset the system no longer reports the address, and AccessGuard would refuse the logout that
-      // a sidecar proxy has sent before.
-      // Internal of Node.js: a socket keeps an address that has been read once. Test:
-      // logout-connections.e2e-spec.ts, "applies without a body".
-      void socket.remoteAddress;
       const connection = new HttpConnection(socket, options);
       CONNECTIONS.set(socket, connection);
       this.add(connection, limits);

@@ -153,7 +153,7 @@ export class Handshakes {
    */
   private copyAddress(socket: Socket): boolean {
     if (Object.hasOwn(socket, 'remoteAddress')) return false;
-    Object.defineProperty(socket, 'remoteAddress', { value: this.current?.connection.socket.remoteAddress });
+    Object.defineProperty(socket, 'remoteAddress', { value: this.current?.connection.peer.address });
     return true;
   }
 

@@ -4,21 +4,24 @@ import { type CertificateClaims, describeCertificate, hasSentCertificate } from 
 
 /** The other end of a connection: a client or a proxy. All requests of a connection share this object. */
 export class Peer {
+  /**
+   * The IP address. Undefined on a Unix socket, and if the connection was reset before it was accepted. It is
+   * read at once: after a reset the system no longer reports it, and AccessGuard would refuse the logout that
+   * a sidecar proxy has sent before.
+   */
+  readonly address: string | undefined;
   /** Converting a certificate is slow, so each connection does it once. */
   private verified: PeerCertificate | undefined;
 
   constructor(
     private readonly socket: Socket &
       Partial<Pick<TLSSocket, 'encrypted' | 'authorized' | 'authorizationError'>>,
-  ) {}
+  ) {
+    this.address = socket.remoteAddress;
+  }
 
   get isTls(): boolean {
     return this.socket.encrypted === true;
-  }
-
-  /** The IP address. Undefined on a Unix socket, and if the connection was reset before it was accepted. */
-  get address(): string | undefined {
-    return this.socket.remoteAddress;
   }
 
   /**
