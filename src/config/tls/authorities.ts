@@ -6,6 +6,7 @@ import {
   isSelfSigned,
   parseValidity,
   type Purpose,
+  whyNotValidNow,
 } from './certificates.js';
 import { parseTrustSettings } from './trust-settings.js';
 
@@ -58,11 +59,9 @@ export function trustsServers(pem: string): boolean {
  * valid, because OpenSSL does not check the dates of an anchor that is no root.
  */
 export function currentClientAuthorities(pem: string): string[] {
-  const now = Date.now();
-  return parseAuthorities(pem).map(({ block, certificate, mark }) => {
-    const { from, to } = parseValidity(certificate);
-    return mark !== 'trusted' || (from <= now && now < to) ? block : certificate.toString();
-  });
+  return parseAuthorities(pem).map(({ block, certificate, mark }) =>
+    mark === 'trusted' && whyNotValidNow(certificate) ? certificate.toString() : block,
+  );
 }
 
 /**

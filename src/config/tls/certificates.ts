@@ -63,6 +63,12 @@ export function parseValidity({ validFrom, validTo }: X509Certificate): Validity
   return { from: Date.parse(validFrom), to: Date.parse(validTo) };
 }
 
+/** Returns why a certificate is not valid now, in words that follow its name, or undefined if it is. */
+export function whyNotValidNow({ validFrom, validTo }: X509Certificate): string | undefined {
+  if (Date.now() >= Date.parse(validTo)) return `expired on ${validTo}`;
+  return Date.now() < Date.parse(validFrom) ? `is not valid before ${validFrom}` : undefined;
+}
+
 /** Whether a certificate may be used for a purpose. One that states no purpose may be used for all. */
 export function hasPurpose({ keyUsage }: X509Certificate, purpose: Purpose): boolean {
   // Despite its name and its type, `keyUsage` is the extended key usage, and undefined without one.

@@ -7,6 +7,7 @@ import {
   isSelfSigned,
   issuerName,
   parseValidity,
+  whyNotValidNow,
 } from './certificates.js';
 
 /** Why clients may be unable to verify a certificate. Both texts fit `ValidationReport.fault`. */
@@ -120,7 +121,7 @@ function parseAll(blocks: string[]): X509Certificate[] {
 /** Like OpenSSL, ignores the order of the candidates, but tries only the first one that seems to fit. */
 function buildPath(certificate: X509Certificate, candidates: X509Certificate[]): X509Certificate[] {
   if (isSelfSigned(certificate)) return [certificate];
-  const issuer = candidates.find((each) => certificate.checkIssued(each) && isValidNow(each));
+  const issuer = candidates.find((each) => certificate.checkIssued(each) && !whyNotValidNow(each));
   if (!issuer?.ca || !isSignedBy(certificate, issuer)) return [certificate];
   const rest = candidates.filter((each) => each !== issuer);
   return [certificate, ...buildPath(issuer, rest)];
@@ -128,11 +129,6 @@ function buildPath(certificate: X509Certificate, candidates: X509Certificate[]):
 
 function isSignedBy(certificate: X509Certificate, issuer: X509Certificate): boolean {
   return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey);
-}
-
-function isValidNow(certificate: X509Certificate): boolean {
-  const { from, to } = parseValidity(certificate);
-  return from <= Date.now() && Date.now() < to;
 }
 
 function haveSameIssuer(a: X509Certificate, b: X509Certificate): boolean {
@@ -145,7 +141,5 @@ function haveSameIssuer(a: X509Certificate, b: X509Certificate): boolean {
 function whyUnfit(certificate: X509Certificate, namesake: X509Certificate): string {
   if (!certificate.verify(namesake.publicKey))
     return `has another key than the issuer of ${certificateName(certificate)}`;
-  if (isValidNow(namesake)) return `may not issue ${certificateName(certificate)}`;
-  const { validFrom, validTo } = namesake;
-  return Date.parse(validFrom) > Date.now() ? `is not valid before ${validFrom}` : `expired on ${validTo}`;
+  return whyNotValidNow(namesake) ?? `may not issue ${certificateName(certificate)}`;
 }

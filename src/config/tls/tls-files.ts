@@ -12,6 +12,7 @@ import {
   parseValidity,
   type Purpose,
   type Validity,
+  whyNotValidNow,
 } from './certificates.js';
 import { type PemContent, readPemWith } from './pem-contents.js';
 import type { Settings, TlsSettings } from '../settings.js';
@@ -141,11 +142,7 @@ function checkChain({ cert, clientCa }: TlsFiles, report: ValidationReport, prev
 
 /** Judges only the server's own certificate. */
 function whyClientsRefuse(certificate: X509Certificate): string | undefined {
-  const { from, to } = parseValidity(certificate);
-  if (!hasPurpose(certificate, 'serverAuth')) return wrongPurpose('serverAuth');
-  if (to < Date.now()) return `expired on ${certificate.validTo}`;
-  if (from > Date.now()) return `is not valid before ${certificate.validFrom}`;
-  return undefined;
+  return hasPurpose(certificate, 'serverAuth') ? whyNotValidNow(certificate) : wrongPurpose('serverAuth');
 }
 
 function wrongPurpose(purpose: Purpose): string {
@@ -250,11 +247,8 @@ function checkCertificates(path: string, pem: string, report: ValidationReport):
   const certificates = relevantCertificates(pem);
   if (isBundle(certificates)) return;
   for (const each of certificates) {
-    const { validFrom, validTo } = each;
-    const certificate = `has a certificate of ${certificateName(each)}`;
-    if (Date.parse(validTo) < Date.now()) report.warn(path, `${certificate} that expired on ${validTo}`);
-    if (Date.parse(validFrom) > Date.now())
-      report.warn(path, `${certificate} that is not valid before ${validFrom}`);
+    const reason = whyNotValidNow(each);
+    if (reason) report.warn(path, `has a certificate of ${certificateName(each)} that ${reason}`);
   }
 }
 

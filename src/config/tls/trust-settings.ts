@@ -1,4 +1,4 @@
-import { splitElements } from './der.js';
+import { childrenOf, splitElements } from './der.js';
 
 /** The tags of the two lists in OpenSSL's X509_CERT_AUX: a SEQUENCE, and `[0]`. */
 const TAGS = { trust: 0x30, reject: 0xa0 };
@@ -14,11 +14,10 @@ type TrustSettings = Partial<Record<keyof typeof TAGS, string[]>>;
  * which X509Certificate validates but does not expose. Throws for a length that is not DER.
  */
 export function parseTrustSettings(der: Buffer): TrustSettings {
-  const [settings] = splitElements(der);
-  const fields = settings ? splitElements(settings.content) : [];
+  const fields = childrenOf(splitElements(der)[0]);
   const readPurposes = (tag: number) => {
     const list = fields.find((field) => (field.tag | CONSTRUCTED) === tag);
-    return list && splitElements(list.content).map(({ content }) => content.toString('hex'));
+    return list && childrenOf(list).map(({ content }) => content.toString('hex'));
   };
   return { trust: readPurposes(TAGS.trust), reject: readPurposes(TAGS.reject) };
 }
