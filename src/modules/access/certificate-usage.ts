@@ -64,18 +64,11 @@ export class CertificateUsage {
   /** Returns the entry for an issuer that has none of its own yet. */
   private admit(client: string, certificate: ClientCertificate): Entry {
     this.forgetUnused(client);
-    const entries = this.clients.get(client) ?? new Map<string, Entry>();
-    this.clients.set(client, entries);
+    const entries = this.clients.getOrInsert(client, new Map());
     const issuer = entries.size < MAX_ISSUERS ? certificate.issuer : OTHER_ISSUERS;
     const { validity } = certificate;
-    const entry = entries.get(issuer.id) ?? {
-      issuer,
-      lastUsedAt: Date.now(),
-      last: validity,
-      inLastPeriod: validity,
-    };
-    entries.set(issuer.id, entry);
-    return entry;
+    const entry = { issuer, lastUsedAt: Date.now(), last: validity, inLastPeriod: validity };
+    return entries.getOrInsert(issuer.id, entry);
   }
 
   private forgetUnused(client: string): void {

@@ -34,11 +34,8 @@ export function parseForwardedHeader(header: string): ForwardedCertificate | und
   const valueOf = (name: string) => pairs.find(([key]) => key.toLowerCase() === name)?.[1];
   const encoded = [valueOf('cert'), valueOf('chain')].join('%0A');
   const id = hash('sha256', encoded);
-  if (!cache.has(id)) {
-    if (cache.size >= MAX_CACHED) cache.clear();
-    cache.set(id, parseCertificates(encoded));
-  }
-  return cache.get(id);
+  if (cache.size >= MAX_CACHED && !cache.has(id)) cache.clear();
+  return cache.getOrInsertComputed(id, () => parseCertificates(encoded));
 }
 
 function parsePairs(header: string): [key: string, value: string][] | undefined {

@@ -194,7 +194,5 @@ export function parseIpAddress({ address }: Pick<Host, 'address'>): string {
 
 /** Calls `start`, or returns the promise of a call for this key that is still running. */
 function singleFlight<T>(running: Map<string, Promise<T>>, key: string, start: (key: string) => Promise<T>) {
-  const result = running.get(key) ?? start(key).finally(() => running.delete(key));
-  running.set(key, result);
-  return result;
+  return running.getOrInsertComputed(key, () => start(key).finally(() => running.delete(key)));
 }

@@ -47,7 +47,10 @@ export class Coordinators {
    * `performance.now()`, includes retries and hedges.
    */
   execute(request: BoundStatement, deadline: number): Promise<types.Row[]> {
-    const hedgePolicy = this.getOrCreateHedgePolicy(request.statement);
+    const hedgePolicy = this.hedgePolicies.getOrInsertComputed(
+      request.statement,
+      (each) => new HedgePolicy(each),
+    );
     const onAnswer = (node: Coordinator, overtaken: readonly Attempt[]): void => {
       // A statement at EACH_QUORUM does not count for node health, because a remote node may have delayed it.
       if (!hedgePolicy.isEachQuorum) this.updateHealth(node, overtaken);
@@ -100,7 +103,10 @@ export class Coordinators {
     const members = this.driver.hosts
       .values()
       .filter((host) => host.datacenter === datacenter && isMember(host));
-    return members.map((host) => this.nodes.get(host) ?? this.add(host)).filter((node) => node.isAvailable);
+    const create = (host: Host) => new Coordinator(this.driver, host, this.options);
+    return members
+      .map((host) => this.nodes.getOrInsertComputed(host, create))
+      .filter((node) => node.isAvailable);
   }
 
   /**
@@ -125,18 +131,6 @@ export class Coordinators {
     const healthy = nodes.filter(({ health }) => !health.isDeprioritized);
     const deprioritized = nodes.filter(({ health }) => health.isDeprioritized);
     return [...rotate(healthy, turn), ...rotate(deprioritized, turn)];
-  }
-
-  private getOrCreateHedgePolicy(statement: Statement): HedgePolicy {
-    let policy = this.hedgePolicies.get(statement);
-    if (!policy) this.hedgePolicies.set(statement, (policy = new HedgePolicy(statement)));
-    return policy;
-  }
-
-  private add(host: Host): Coordinator {
-    const node = new Coordinator(this.driver, host, this.options);
-    this.nodes.set(host, node);
-    return node;
   }
 
   private remove(host: Host): void {

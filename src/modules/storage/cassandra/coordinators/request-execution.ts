@@ -66,8 +66,7 @@ export class RequestExecution {
   private refusals = 0;
   private isSettled = false;
   private timer: NodeJS.Timeout | undefined;
-  private resolve!: (rows: types.Row[]) => void;
-  private reject!: (error: Error) => void;
+  private readonly result = Promise.withResolvers<types.Row[]>();
 
   constructor(
     private readonly options: ExecutionOptions,
@@ -78,14 +77,12 @@ export class RequestExecution {
 
   /** Resolves with the rows that a SELECT finds; a write has none. Call it only once. */
   run(): Promise<types.Row[]> {
-    return new Promise((resolve, reject) => {
-      this.resolve = resolve;
-      this.reject = reject;
-      const [node] = this.planned.plan;
-      if (!node) return this.giveUp();
+    const [node] = this.planned.plan;
+    if (node) {
       this.scheduleHedge(this.hedgeDelayMs);
       this.sendTo(node);
-    });
+    } else this.giveUp();
+    return this.result.promise;
   }
 
   /** Sets the one timer of the request: to the next hedge, or to the deadline if that comes first. */
@@ -136,7 +133,7 @@ export class RequestExecution {
     hedgePolicy.recordLatency(performance.now() - attempt.sentAt);
     request.observer?.answered(attempt.node.address);
     onAnswer(attempt.node, this.attempts.slice(0, this.attempts.indexOf(attempt)));
-    this.resolve(rows);
+    this.result.resolve(rows);
   }
 
   private failed(attempt: Attempt, error: Error): void {
@@ -187,7 +184,7 @@ export class RequestExecution {
 
   private rejectWith(error: Error): void {
     this.end();
-    this.reject(this.options.convertError(error));
+    this.result.reject(this.options.convertError(error));
   }
 
   private end(): void {

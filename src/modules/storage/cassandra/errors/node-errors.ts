@@ -22,9 +22,8 @@ export class ConnectionError extends Error {
  */
 export function explain(error: unknown): string {
   if (!(error instanceof errors.NoHostAvailableError)) return messageOf(error);
-  const nodesByMessage = new Map<string, string[]>();
-  for (const [node, each] of Object.entries(innerErrors(error)))
-    nodesByMessage.set(messageOf(each), [...(nodesByMessage.get(messageOf(each)) ?? []), node]);
+  const byNode = innerErrors(error);
+  const nodesByMessage = Map.groupBy(Object.keys(byNode), (node) => messageOf(byNode[node]));
   const messages = [...nodesByMessage].map(([message, nodes]) => `${nodes.sort().join(', ')}: ${message}`);
   return messages.length > 0 ? messages.sort().join('; ') : error.message;
 }

@@ -81,12 +81,10 @@ const statementsByTable = new Map<string, TableStatements>();
  * because hedging keeps its latencies for each of them.
  */
 export function statementsFor(table: string): TableStatements {
-  let statements = statementsByTable.get(table);
-  if (!statements) {
+  return statementsByTable.getOrInsertComputed(table, () => {
     const named = Object.entries(sessionStatements(table)).map(([name, rest]) => [name, { name, ...rest }]);
-    statementsByTable.set(table, (statements = Object.fromEntries(named) as TableStatements));
-  }
-  return statements;
+    return Object.fromEntries(named) as TableStatements;
+  });
 }
 
 /**
