@@ -39,13 +39,9 @@ export function parseCertificateNames({
   let parsedLength = 0;
   for (const [match, type = '', value = ''] of subjectAltName.matchAll(ALTERNATIVE_NAME)) {
     parsedLength += match.length;
-    addName(names, type, value.startsWith('"') ? (JSON.parse(value) as string) : value);
+    const name = value.startsWith('"') ? (JSON.parse(value) as string) : value;
+    if (name && type === 'URI') names.uris.push(name);
+    if (name && type === 'DNS') names.dns.push(name);
   }
   return parsedLength === subjectAltName.length ? names : undefined;
-}
-
-function addName({ uris, dns }: ClientNames, type: string, name: string): void {
-  if (name === '') return;
-  if (/^uri$/i.test(type)) uris.push(name);
-  if (/^dns$/i.test(type)) dns.push(name);
 }

@@ -28,19 +28,15 @@ interface Period {
  * with the queue that the limit is to prevent.
  */
 export class UsualLatency {
-  private estimateMs = 0;
+  /** The estimate, in milliseconds. */
+  ms = 0;
   private current: Period = { endsAt: 0, quickestMs: 0, wasLimited: false };
   private previous = this.current;
-
-  /** The estimate, in milliseconds. */
-  get ms(): number {
-    return this.estimateMs;
-  }
 
   /** Records an answer. `isLimited` says whether the limit is holding back requests. */
   record(durationMs: number, { isLimited }: { isLimited: boolean }): void {
     if (performance.now() >= this.current.endsAt) this.endPeriod();
-    this.estimateMs = Math.min(this.estimateMs, durationMs);
+    this.ms = Math.min(this.ms, durationMs);
     this.current.quickestMs = Math.min(this.current.quickestMs, durationMs);
     this.current.wasLimited ||= isLimited;
   }
@@ -49,7 +45,7 @@ export class UsualLatency {
     const { current, previous } = this;
     const wasLimited = current.wasLimited || previous.wasLimited;
     const isSteady = current.quickestMs <= previous.quickestMs * MAX_GROWTH;
-    if (isSteady && !wasLimited) this.estimateMs = Math.max(this.estimateMs, current.quickestMs);
+    if (isSteady && !wasLimited) this.ms = Math.max(this.ms, current.quickestMs);
     this.previous = current;
     this.current = { endsAt: performance.now() + PERIOD_MS, quickestMs: Infinity, wasLimited: false };
   }

@@ -55,7 +55,10 @@ export class Coordinator {
     sendRecoveryRead: () => this.sendRecoveryRead(),
     onChange: (...change) => this.options.onHealthChange?.(this.address, ...change),
   });
-  private lastAnswer = { at: -Infinity, durationMs: 0 };
+  /** When the last result or error arrived, as a time of `performance.now()`. Negative before the first. */
+  lastAnswerAt = -Infinity;
+  /** How long the node took for its last result or error. 0 before the first. */
+  lastLatencyMs = 0;
   /** The start of the node's silence, as a time of `performance.now()`. Undefined if it is not silent. */
   private waitingSince: number | undefined;
   private unanswered = 0;
@@ -69,16 +72,6 @@ export class Coordinator {
     this.address = host.address;
   }
 
-  /** When the last result or error arrived, as a time of `performance.now()`. Negative before the first. */
-  get lastAnswerAt(): number {
-    return this.lastAnswer.at;
-  }
-
-  /** How long the node took for its last result or error. 0 before the first. */
-  get lastLatencyMs(): number {
-    return this.lastAnswer.durationMs;
-  }
-
   /** Whether the node has been silent for `SLOW_MS`. A node that is only busy still answers some requests. */
   get hangs(): boolean {
     return this.silentForMs >= SLOW_MS;
@@ -86,7 +79,7 @@ export class Coordinator {
 
   /** Whether the node neither hangs nor is overloaded. */
   get isResponsive(): boolean {
-    return !this.hangs && this.lastAnswer.durationMs <= SLOW_MS;
+    return !this.hangs && this.lastLatencyMs <= SLOW_MS;
   }
 
   /**
@@ -165,8 +158,8 @@ export class Coordinator {
   }
 
   private recordAnswer(sentAt: number): void {
-    const at = performance.now();
-    this.lastAnswer = { at, durationMs: at - sentAt };
+    this.lastAnswerAt = performance.now();
+    this.lastLatencyMs = this.lastAnswerAt - sentAt;
     this.waitingSince = undefined;
   }
 }

@@ -53,8 +53,9 @@ const BUDGETS = {
 export class HedgePolicy {
   /** Whether nodes of every datacenter have to acknowledge the statement. */
   readonly isEachQuorum: boolean;
+  /** How long a request waits for an answer before its first hedge. */
+  delayMs: number;
   private readonly budget: (typeof BUDGETS)['standard'];
-  private currentDelayMs: number;
   private tokens: number;
   private readonly buckets = new Float64Array(BUCKETS);
   private answers = 0;
@@ -63,13 +64,8 @@ export class HedgePolicy {
     this.isEachQuorum = consistency === types.consistencies.eachQuorum;
     // Only a read has columns. The replication check is a delete, and shares the budget of the deletes.
     this.budget = this.isEachQuorum && !columns ? BUDGETS.eachQuorumDelete : BUDGETS.standard;
-    this.currentDelayMs = this.budget.firstDelayMs;
+    this.delayMs = this.budget.firstDelayMs;
     this.tokens = this.budget.maxTokens;
-  }
-
-  /** How long a request waits for an answer before its first hedge. */
-  get delayMs(): number {
-    return this.currentDelayMs;
   }
 
   /** Returns how long a request waits for a further hedge, from the delay of its previous one. */
@@ -102,7 +98,7 @@ export class HedgePolicy {
       if (slow > allowedSlow) break;
     }
     const percentileMs = FIRST_BUCKET_MS * 2 ** ((bucket + 1) / BUCKETS_PER_DOUBLING);
-    this.currentDelayMs = Math.min(Math.max(percentileMs, DELAY_MS.min), DELAY_MS.max);
+    this.delayMs = Math.min(Math.max(percentileMs, DELAY_MS.min), DELAY_MS.max);
     for (let i = 0; i < BUCKETS; i++) (this.buckets[i] as number) *= HISTOGRAM_DECAY;
   }
 }

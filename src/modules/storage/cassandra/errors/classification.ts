@@ -142,14 +142,6 @@ export function isUnauthorized(error: unknown): boolean {
   return error instanceof errors.AuthenticationError ? !cannotReadRoles(error) : isMissingGrant(error);
 }
 
-function isTooLarge({ message }: Error): boolean {
-  return TOO_LARGE.test(message);
-}
-
-function isTtlTooLong({ message }: Error): boolean {
-  return TTL_TOO_LONG.test(message);
-}
-
 /**
  * Returns whether the node cannot read `system_auth`. It then answers with the error codes of a missing
  * permission and of a wrong password; only the message differs.
@@ -162,7 +154,8 @@ function cannotReadRoles({ message }: Error): boolean {
 export function isRetryable(error: Error): boolean {
   if (error instanceof errors.ResponseError) {
     if (error.code === UNAUTHORIZED) return cannotReadRoles(error);
-    return !PERMANENT_CODES.has(error.code) && !isTooLarge(error) && !isTtlTooLong(error);
+    const { code, message } = error;
+    return !PERMANENT_CODES.has(code) && !TOO_LARGE.test(message) && !TTL_TOO_LONG.test(message);
   }
   return (
     error instanceof errors.NoHostAvailableError ||
@@ -213,13 +206,13 @@ function lacksQuorum(error: unknown): boolean {
 function convertResponseError(error: errors.ResponseError): Error {
   const detail = extractSafePart(error.message);
   // This error gets no cause, because Cassandra's message contains the session key.
-  if (isTooLarge(error))
+  if (TOO_LARGE.test(error.message))
     return new StorageError('too_large', 'Cassandra does not take a value of this size', { detail });
   const timeout = TIMEOUT_REASONS.get(error.code);
   if (timeout !== undefined) return new StorageError('timeout', timeout, { cause: error, detail });
   const level = error.code === INVALID && CONSISTENCY_LEVEL.exec(error.message)?.[1];
   if (level) return unavailable(error, `Cassandra does not allow the consistency level ${level}`);
-  if (isTtlTooLong(error))
+  if (TTL_TOO_LONG.test(error.message))
     return unavailable(error, 'Cassandra does not accept a TTL of this length (default_ttl, or Kask-TTL)');
   if (cannotReadRoles(error)) return unavailable(error, CANNOT_READ_ROLES_REASON);
   const isReadFailure = error.code === Number(code.readFailure);

@@ -19,9 +19,10 @@ export interface DatacenterAttempt {
  * cancelled, so a slow one can still deliver the answer. `FailoverService` decides when another one starts.
  */
 export class DatacenterAttempts<T> {
+  /** The first result, with the datacenter that has delivered it. Undefined until an attempt succeeds. */
+  answer: { result: T; datacenter: string } | undefined;
   /** In the order in which they were sent. */
   private readonly attempts: DatacenterAttempt[] = [];
-  private firstAnswer: { result: T; datacenter: string } | undefined;
   private onAttemptEnd: (() => void) | undefined;
 
   constructor(
@@ -39,11 +40,6 @@ export class DatacenterAttempts<T> {
     return this.attempts.at(-1)!;
   }
 
-  /** The first result, with the datacenter that has delivered it. Undefined until an attempt succeeds. */
-  get answer(): { result: T; datacenter: string } | undefined {
-    return this.firstAnswer;
-  }
-
   includes(datacenter: string): boolean {
     return this.attempts.some((attempt) => attempt.datacenter === datacenter);
   }
@@ -57,7 +53,7 @@ export class DatacenterAttempts<T> {
     this.attempts.push(attempt);
     void this.executeIn(datacenter)
       .then(
-        (result) => (this.firstAnswer ??= { result, datacenter }),
+        (result) => (this.answer ??= { result, datacenter }),
         (error: Error) => (attempt.error = error),
       )
       .then(() => this.onAttemptEnd?.());

@@ -6,14 +6,7 @@ import {
   listTables,
 } from '../../../../config/namespaces/namespaces.js';
 import type { Settings } from '../../../../config/settings.js';
-import {
-  literal,
-  parseTable,
-  qualified,
-  quoted,
-  replication,
-  type TableName,
-} from '../statements/statements.js';
+import { literal, parseTable, qualified, quoted, type TableName } from '../statements/statements.js';
 
 export type OptionValue = number | string | Readonly<Record<string, string>>;
 
@@ -184,11 +177,12 @@ const OPTIONS: readonly TableOption[] = [
  */
 export function buildCreateStatements(schema: SessionSchema): { keyspace: string; table: string } {
   const { keyspace, replicas, options } = schema;
+  const replication = literal({ class: 'NetworkTopologyStrategy', ...replicas });
   const assignments = options.map(
     (option, i) => `${comment(option.reason)}${i === 0 ? 'WITH' : 'AND'} ${assignment(option)}`,
   );
   return {
-    keyspace: `${comment(REPLICATION_REASON)}CREATE KEYSPACE IF NOT EXISTS ${quoted(keyspace)} WITH replication = ${replication(replicas)}`,
+    keyspace: `${comment(REPLICATION_REASON)}CREATE KEYSPACE IF NOT EXISTS ${quoted(keyspace)} WITH replication = ${replication}`,
     table: [
       `CREATE TABLE IF NOT EXISTS ${qualified(schema)} (${columnsOf(schema)})`,
       ...assignments.map((lines) => lines.replaceAll(/^/gm, '  ')),

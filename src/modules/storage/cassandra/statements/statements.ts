@@ -189,11 +189,6 @@ function readWriteTime(row: types.Row): SelectedColumns {
   return { writtenAt: (row.written as types.Long | null)?.toNumber() };
 }
 
-/** Returns the CQL map for a keyspace's `replication`, from the number of replicas in each datacenter. */
-export function replication(replicas: Readonly<Record<string, number>>): string {
-  return literal({ class: 'NetworkTopologyStrategy', ...replicas });
-}
-
 /** Formats a number, a string or a map as a CQL literal. */
 export function literal(value: number | string | Readonly<Record<string, number | string>>): string {
   if (typeof value === 'number') return String(value);
