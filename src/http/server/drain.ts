@@ -71,7 +71,7 @@ export async function drain(server: Server, options: DrainOptions): Promise<numb
  * wait after a stall, and closing the listener would reset them with their requests.
  *
  * Internal of Node.js: a waiting connection is accepted within two turns of the event loop. Test:
- * e2e/stop.e2e-spec.ts, "applies the logouts on connections that still wait to be accepted".
+ * application/stop.e2e-spec.ts, "applies the logouts on connections that still wait to be accepted".
  */
 async function acceptWaiting(server: Server, until: number): Promise<void> {
   let hasAccepted = true;

@@ -69,7 +69,7 @@ export class Handshakes {
    * The server's own listener for `connection`, which accepts any Duplex.
    *
    * Internal of Node.js: a server's first listener for `connection` starts TLS. Test:
-   * e2e/handshakes.e2e-spec.ts, "a handshake above 32 KiB".
+   * connections/handshakes.e2e-spec.ts, "a handshake above 32 KiB".
    */
   private readonly startTls: (transport: TlsTransport) => void;
   /**
