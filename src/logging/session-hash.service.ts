@@ -70,12 +70,9 @@ export class SessionHashService {
     return this.key?.id;
   }
 
-  /**
-   * Returns the hash that logs and traces may show for a session key. Returns undefined without
-   * `log_key_file`, and for the empty key of a request that names no session.
-   */
+  /** Returns the hash that logs and traces may show for a session key; undefined without `log_key_file`. */
   hash(sessionKey: string): string | undefined {
-    return sessionKey === '' ? undefined : this.key?.hash(sessionKey);
+    return this.key?.hash(sessionKey);
   }
 
   private read(file: string): Refusal | undefined {

@@ -87,12 +87,14 @@ export function checkClientAuthorities(authorities: Authority[], report: Validat
     return report.fault(path, found, 'each authority once');
   }
   const usable = authorities.filter(({ mark }) => mark !== 'rejected');
-  const anchors = usable.filter((each) => isRoot(each) || (each.mark && each.certificate.ca));
+  const anchors = usable.filter(
+    (each) => isSelfSigned(each.certificate) || (each.mark && each.certificate.ca),
+  );
   if (anchors.length === 0) {
     const expected = `a root, which trusts every authority below it, or an intermediate authority that is marked with: ${TRUST_COMMAND}`;
     return report.fault(path, 'trusts no authority for clients', expected);
   }
-  for (const { certificate, mark } of usable.filter((each) => !isRoot(each))) {
+  for (const { certificate, mark } of usable.filter((each) => !isSelfSigned(each.certificate))) {
     const name = certificateName(certificate);
     const issuer = (mark ? anchors : usable).find((each) => certificate.checkIssued(each.certificate));
     if (mark && issuer)
@@ -106,8 +108,4 @@ export function checkClientAuthorities(authorities: Authority[], report: Validat
         `has ${name} without its issuer, so its clients may be refused; mark it with: ${TRUST_COMMAND}`,
       );
   }
-}
-
-function isRoot({ certificate }: Authority): boolean {
-  return isSelfSigned(certificate);
 }

@@ -36,17 +36,12 @@ export interface RewrittenSession {
   share: number;
 }
 
-interface WrittenSession {
-  writes: number;
-  bytes: number;
-}
-
 class Window {
   readonly startedAt = performance.now();
   writes = 0;
   bytes = 0;
   /** By keyed hash and namespace, the least recently written first. */
-  readonly sessions = new Map<string, WrittenSession>();
+  readonly sessions = new Map<string, { writes: number; bytes: number }>();
 }
 
 /** Counts the writes of each recently written session. Keeps keyed hashes in place of the keys. */

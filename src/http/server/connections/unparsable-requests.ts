@@ -71,7 +71,7 @@ export function clientErrorHandler(connections: ConnectionsService, logger: Logg
       msg: 'invalid HTTP request',
       peer: socket.remoteAddress,
       status: problem.getStatus(),
-      reason: problem.detail,
+      reason: problem.message,
     });
   };
 }

@@ -233,7 +233,7 @@ export class LoadSheddingService {
   private async runInSlot<T>(queue: WorkQueue, execute: () => Promise<T>): Promise<T> {
     let wasAnswered = true;
     const slot = this.limit.begin({ isBackground: queue.isBackground });
-    queue.recordStart();
+    queue.running++;
     try {
       return await execute();
     } catch (error) {
@@ -241,7 +241,7 @@ export class LoadSheddingService {
       wasAnswered = !(error instanceof StorageError);
       throw error;
     } finally {
-      queue.recordEnd();
+      queue.running--;
       if (wasAnswered) {
         this.limit.endWithAnswer(slot);
         this.answeredAt = performance.now();

@@ -30,8 +30,8 @@ export interface WorkQueueOptions {
  * others a quick error, instead of all getting a timeout ("adaptive LIFO" in Maurer, "Fail at Scale", 2015).
  */
 export class WorkQueue {
-  /** How much work of this kind has started and not ended. */
-  private running = 0;
+  /** How much work of this kind has started and not ended. The caller counts it. */
+  running = 0;
   /** The oldest first. */
   private readonly waiting: (() => void)[] = [];
   private shedAt = -Infinity;
@@ -90,14 +90,6 @@ export class WorkQueue {
   startNext(): void {
     const start = this.isShedding ? this.waiting.pop() : this.waiting.shift();
     start?.();
-  }
-
-  recordStart(): void {
-    this.running++;
-  }
-
-  recordEnd(): void {
-    this.running--;
   }
 
   startShedding(): void {

@@ -5,14 +5,12 @@ import { StorageError } from '../../storage-error.js';
 import type { StoredRow } from '../../table.store.js';
 import { KEY_RECORD_KEY, parseTable, qualified, type TableName } from './statements.js';
 
-/** The query for the columns of a table. It needs no permission, because every role may read the schema. */
+/**
+ * The query for the columns of a table. It needs no permission, because every role may read the schema. No
+ * query here is prepared, so that a node's cache of prepared statements is left to those of sessions.
+ */
 const SELECT_COLUMNS =
   'SELECT column_name, type, kind FROM system_schema.columns WHERE keyspace_name = ? AND table_name = ?';
-/**
- * The query is not prepared, so that the node's cache of prepared statements is left to the statements of
- * sessions.
- */
-const UNPREPARED = { prepare: false };
 /**
  * How many rows a sample has at most, and how many of them a node sends at once. A scan also reads the
  * tombstones between the rows, and each value may have megabytes.
@@ -42,7 +40,7 @@ export async function sampleSessionTable(
 ): Promise<void> {
   const cql = `SELECT key, value, TTL(value) AS ttl FROM ${qualified(parseTable(table))} LIMIT ${SAMPLE.rows}`;
   // ONE could read in another datacenter, and a guardrail may forbid LOCAL_ONE.
-  const options = { ...UNPREPARED, consistency: types.consistencies.localQuorum, fetchSize: SAMPLE.pageRows };
+  const options = { consistency: types.consistencies.localQuorum, fetchSize: SAMPLE.pageRows };
   let pageState: string | undefined;
   do {
     const page = await client.execute(cql, [], { ...options, pageState });
@@ -63,7 +61,7 @@ function isOwnRow(key: string): boolean {
 
 /** Returns each column as `name type kind`. The list is empty if the table does not exist. */
 export async function queryColumns(client: Client, { keyspace, table }: TableName): Promise<string[]> {
-  const { rows } = await client.execute(SELECT_COLUMNS, [keyspace, table], UNPREPARED);
+  const { rows } = await client.execute(SELECT_COLUMNS, [keyspace, table]);
   return rows.map((row) => `${row.get('column_name')} ${row.get('type')} ${row.get('kind')}`);
 }
 
