@@ -204,7 +204,7 @@ describe('two datacenters with guardrails that take a feature from Kask', () => 
   it('logs that a sample of sessions and second reads are refused', async () => {
     const kask = await KaskProcess.start(settings());
     await untilReady(kask);
-    expect(await kask.waitForLog(({ msg }) => msg.includes('keys of older sessions'))).toMatchObject({
+    expect(await kask.waitForLog(({ msg }) => msg === 'cannot sample the sessions')).toMatchObject({
       reason: expect.stringContaining('Guardrail page_size violated') as string,
     });
     const key = kask.path(randomBytes(16).toString('hex'));
