@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import http, { type ClientRequest, type IncomingMessage } from 'node:http';
 import https from 'node:https';
@@ -5,18 +6,11 @@ import type { Socket } from 'node:net';
 import { urlToHttpOptions } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import { KaskUnavailable } from './errors.js';
-import { parseCertificates } from './pem.js';
+import { certificatesOf } from './pem.js';
+import { msUntil, Pool } from './pool.js';
 import type { KaskRequest, KaskResponse } from './responses.js';
-import { notSent, Scheduler } from './scheduler.js';
 import { startRequest } from './start-request.js';
 import { type ClientTls, mergeTls, parseTls } from './tls-options.js';
-
-/** When a call ends. */
-export interface Deadline {
-  signal: AbortSignal;
-  /** The time of `performance.now()` at which `signal` aborts. */
-  endsAt: number;
-}
 
 /** For the TCP and TLS handshakes together. TCP repeats a lost packet after one second. */
 const CONNECT_TIMEOUT_MS = 1_200;
@@ -35,10 +29,12 @@ export class Connections {
   // Private fields: inspect() does not show them. A socket contains the path of its request, and with it the
   // session key.
   readonly #options: http.RequestOptions & { agent: http.Agent };
-  readonly #scheduler = new Scheduler(() => this.#hasIdle());
+  readonly #pool = new Pool(() => this.#idle().some(({ destroyed }) => !destroyed));
   /** The time of `performance.now()` at which each connection has delivered its latest response. */
   readonly #answeredAt = new WeakMap<Socket, number>();
   #tls: ClientTls = {};
+  /** Why the latest attempt to connect has failed; undefined if it has succeeded. */
+  #connectFailure?: string;
 
   constructor(url: URL) {
     const { hostname, port, protocol } = urlToHttpOptions(url);
@@ -59,25 +55,33 @@ export class Connections {
     this.#tls = tls;
   }
 
-  /** Sends a request in its turn, and reads its response. Rejects with KaskUnavailable if none arrives. */
-  send(call: KaskRequest, { signal, endsAt }: Deadline): Promise<KaskResponse> {
-    const send = (onConnected: () => void): Promise<KaskResponse> =>
-      this.#exchange(call, signal, onConnected);
-    return this.#scheduler.run({ method: call.method, endsAt, send });
+  /**
+   * Sends a request once, and reads its response. Tries to connect until `endsAt`, a time of
+   * `performance.now()`. Rejects with KaskUnavailable if no response arrives.
+   */
+  async send(call: KaskRequest, endsAt: number): Promise<KaskResponse> {
+    const send = (onConnected: () => void) => this.#exchange(call, endsAt, onConnected);
+    while (performance.now() < endsAt) {
+      const response = await this.#pool.run({ isDelete: call.method === 'DELETE', endsAt, send });
+      if (response) return response;
+    }
+    const cause = this.#connectFailure ? `. The latest attempt: ${this.#connectFailure}` : '';
+    throw new KaskUnavailable(`${call.method} failed: timeout while waiting for a connection${cause}`, false);
   }
 
   close(): void {
     this.#options.agent.destroy();
   }
 
-  async #exchange(call: KaskRequest, signal: AbortSignal, onConnected: () => void): Promise<KaskResponse> {
-    const { method } = call;
-    if (signal.aborted) throw notSent(method);
+  /** Resolves with undefined if it could not connect. */
+  async #exchange(call: KaskRequest, endsAt: number, onConnected: () => void) {
     const startedAt = performance.now();
+    const signal = AbortSignal.timeout(msUntil(endsAt));
     const request = startRequest({ ...this.#options, signal }, call);
     let connection: Socket | undefined;
     watchConnection(request, (socket) => {
       connection = socket;
+      if (!request.reusedSocket) this.#connectFailure = undefined;
       onConnected();
     });
     try {
@@ -86,12 +90,15 @@ export class Connections {
       if (connection) this.#answeredAt.set(connection, performance.now());
       return { status: response.statusCode ?? 0, headers: response.headers, body: Buffer.concat(chunks) };
     } catch (error) {
+      const reason = signal.aborted ? 'timeout' : this.#reasonOf(error as NodeJS.ErrnoException, request);
+      if (!connection) {
+        if (!signal.aborted) this.#connectFailure = reason;
+        return undefined;
+      }
       // A firewall that has forgotten one connection has usually forgotten the other idle ones, and each
-      // would fail one more call. If no connection can be opened, as when DNS fails, only idle ones work.
-      if (connection) this.#closeIdle(startedAt);
-      const isOutcomeUnknown = method !== 'GET' && connection !== undefined;
-      const hint = request.reusedSocket || signal.aborted ? '' : this.#certificateHint(error);
-      throw new KaskUnavailable(`${method} failed: ${reason(error, signal)}${hint}`, isOutcomeUnknown);
+      // would fail one more call.
+      this.#closeIdle(startedAt);
+      throw new KaskUnavailable(`${call.method} failed: ${reason}`, call.method !== 'GET');
     }
   }
 
@@ -100,27 +107,22 @@ export class Connections {
     return Object.values(this.#options.agent.freeSockets)[0] ?? [];
   }
 
-  #hasIdle(): boolean {
-    return this.#idle().some(({ destroyed }) => !destroyed);
-  }
-
   /** Closes the idle connections, except those that have delivered a response after the given time. */
   #closeIdle(unlessAnsweredAfter = Infinity): void {
     for (const socket of this.#idle())
       if ((this.#answeredAt.get(socket) ?? 0) <= unlessAnsweredAfter) socket.destroy();
   }
 
-  /**
-   * Returns a sentence to append to the error of a new connection, or ''. The service sends no reason when it
-   * refuses a certificate.
-   */
-  #certificateHint(error: unknown): string {
+  /** Uses only the message, because errors of the HTTP parser contain the bytes that it could not parse. */
+  #reasonOf({ message, code = '' }: NodeJS.ErrnoException, request: ClientRequest): string {
     const [pem] = [this.#tls.cert].flat();
-    if (!pem || !CLOSED.test((error as NodeJS.ErrnoException).code ?? '')) return '';
-    const expiry = new Date(parseCertificates(String(pem))[0]?.validTo ?? NaN);
+    // An AggregateError for several addresses has no message.
+    if (!pem || request.reusedSocket || !CLOSED.test(code)) return message || code;
+    // The service sends no reason when it refuses a certificate.
+    const expiry = new X509Certificate(certificatesOf(String(pem)).join('')).validToDate;
     return expiry.getTime() <= Date.now()
-      ? `. The client certificate expired at ${expiry.toISOString()}`
-      : '. Kask may have refused the client certificate';
+      ? `${message}. The client certificate expired at ${expiry.toISOString()}`
+      : `${message}. Kask may have refused the client certificate`;
   }
 }
 
@@ -136,12 +138,4 @@ function watchConnection(request: ClientRequest, onConnected: (socket: Socket) =
       onConnected(socket);
     });
   });
-}
-
-/** Only the message: errors of the HTTP parser contain the bytes that it could not parse. */
-function reason(error: unknown, signal: AbortSignal): string {
-  if (signal.aborted) return 'timeout';
-  const { message, code } = error as NodeJS.ErrnoException;
-  // An AggregateError for several addresses has no message.
-  return message || String(code);
 }

@@ -1,24 +1,19 @@
-/** Details of an error. They contain neither keys nor values. */
-export interface ErrorFacts {
-  /** HTTP status. Undefined without a response. */
-  status?: number;
-  /** Last part of the problem type in Kask's docs/use/http.md, such as `over_budget`. */
-  problem?: string;
-  /** Time after which the service asks for the next attempt. */
-  retryAfterMs?: number;
-}
+type ErrorFacts = Pick<KaskError, 'status' | 'problem' | 'retryAfterMs'>;
 
-/** Base class of all errors. An absent session is not an error. */
+/** Base class of all errors. They contain neither keys nor values. An absent session is not an error. */
 export class KaskError extends Error {
   // Each class spells out its name, because a minifier renames classes.
   override name = 'KaskError';
+  /** HTTP status. Undefined without a response. */
   readonly status?: number;
+  /** Last part of the problem type in Kask's docs/use/http.md, such as `over_budget`. */
   readonly problem?: string;
+  /** Time after which the service asks for the next attempt. */
   readonly retryAfterMs?: number;
 
-  constructor(message: string, facts: ErrorFacts = {}) {
+  constructor(message: string, { status, problem, retryAfterMs }: ErrorFacts = {}) {
     super(message);
-    Object.assign(this, facts);
+    Object.assign(this, { status, problem, retryAfterMs });
   }
 }
 

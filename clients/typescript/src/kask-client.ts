@@ -1,9 +1,8 @@
-import type { OutgoingHttpHeaders } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { CallOrder } from './call-order.js';
-import { Connections, type Deadline } from './connections.js';
+import { Connections } from './connections.js';
 import { KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
-import { wholeNumber } from './options.js';
+import { FailedLogouts } from './failed-logouts.js';
+import { KeyQueue } from './key-queue.js';
 import { checkResponse, type KaskRequest, type KaskResponse } from './responses.js';
 import type { ClientTls } from './tls-options.js';
 
@@ -13,9 +12,9 @@ export type { ClientTls };
 export interface KaskClientOptions {
   /** Origin and `base_uri` of the service, such as `https://sessionstore.example:8080/sessions/v1/`. */
   url: string | URL;
-  /** Timeout for a call, including its retries and its wait for earlier calls. Default 3000. */
+  /** Timeout for a call with its retries. It may first wait twice as long for its key. Default 3000. */
   timeoutMs?: number;
-  /** Maximum number of retries, if a retry is safe. Default 2. */
+  /** Maximum number of retries, if a retry is safe. Attempts to connect do not count. Default 2. */
   retries?: number;
   /** Parsed when the client is created. `setSecureContext` takes a renewed certificate. */
   tls?: ClientTls;
@@ -48,7 +47,7 @@ export interface SetOptions extends WriteOptions {
 export interface WriteResult {
   /**
    * The TTL that the service has granted, in seconds. Undefined if a proxy has removed its header, or if a
-   * later `set` has replaced this call in a backlog.
+   * later write has replaced this call in a backlog.
    */
   ttl?: number;
 }
@@ -56,7 +55,7 @@ export interface WriteResult {
 export interface DeleteOptions extends CallOptions {
   /**
    * Closes the key: writes to it have no effect for at least three hours. For logouts, if the key is never
-   * used again.
+   * used again. After a KaskUnavailable, the client repeats the delete for five minutes, up to 10,000 keys.
    */
   final?: boolean;
 }
@@ -65,8 +64,6 @@ export interface DeleteOptions extends CallOptions {
 const TEMPORARY = [408, 502, 503, 504];
 const FIRST_PAUSE_MS = 100;
 const MAX_KEY_BYTES = 1024;
-/** Stands for the response to a write that a later `set` has made unnecessary. */
-const REPLACED: KaskResponse = { status: 204, headers: {}, body: Buffer.alloc(0) };
 const KEY_CLOSED =
   'The session is not stored, because a final logout has closed its key for hours. Use a new id for each ' +
   'session, or log out with final: false';
@@ -78,7 +75,11 @@ const KEY_CLOSED =
 export class KaskClient {
   readonly #basePath: string;
   readonly #connections: Connections;
-  readonly #order = new CallOrder();
+  /** Only the keys that have unfinished calls. A private field, so that inspect() shows no key. */
+  readonly #queues = new Map<string, KeyQueue>();
+  readonly #failedLogouts = new FailedLogouts((path) =>
+    this.#sendWithRetries({ method: 'DELETE', path, final: true }, performance.now() + this.#timeoutMs),
+  );
   readonly #timeoutMs: number;
   readonly #retries: number;
 
@@ -96,27 +97,20 @@ export class KaskClient {
 
   /** Resolves with undefined for an absent session. */
   async get(key: string, options: CallOptions = {}): Promise<Session | undefined> {
-    if (isMalformed(key)) return undefined;
-    const response = await this.#send({ method: 'GET', path: this.#path(key) }, options);
+    const response = await this.#call(key, { method: 'GET' }, options);
     if (!response) return undefined;
     // A proxy may answer 200 with a login page.
     if (response.headers['content-type'] !== 'application/octet-stream')
       throw new KaskProtocolError('The response to GET is not a session', { status: 200 });
     const ttl = ttlOf(response);
-    if (ttl === undefined)
-      throw new KaskProtocolError('The response has no kask-ttl: a proxy may remove headers', {
-        status: 200,
-      });
-    return { value: response.body, ttl };
+    if (ttl !== undefined) return { value: response.body, ttl };
+    throw new KaskProtocolError('The response has no kask-ttl: a proxy may remove headers', { status: 200 });
   }
 
   /** Stores bytes, or text in UTF-8. Without `verify`, succeeds without effect if the key is closed. */
   async set(key: string, value: Uint8Array | string, options: SetOptions = {}): Promise<WriteResult> {
-    const headers = { ...ttlHeader(options), 'content-type': 'application/octet-stream' };
-    const response = await this.#send(
-      { method: 'PUT', path: this.#path(key), headers, body: value },
-      options,
-    );
+    const { ttl, verify } = options;
+    const response = await this.#call(key, { method: 'PUT', body: value, ttl, verify }, options);
     return { ttl: response && ttlOf(response) };
   }
 
@@ -125,17 +119,13 @@ export class KaskClient {
    * service, which repeats the delete until the others have acknowledged it.
    */
   async delete(key: string, options: DeleteOptions = {}): Promise<{ pending: boolean }> {
-    if (isMalformed(key)) return { pending: false };
-    const headers = options.final ? { 'kask-final': 'true' } : {};
-    const response = await this.#send({ method: 'DELETE', path: this.#path(key), headers }, options);
+    const response = await this.#call(key, { method: 'DELETE', final: options.final }, options);
     return { pending: response?.status === 202 };
   }
 
   /** Renews the TTL. Resolves with undefined for an absent session. */
   async touch(key: string, options: WriteOptions = {}): Promise<WriteResult | undefined> {
-    if (isMalformed(key)) return undefined;
-    const headers = ttlHeader(options);
-    const response = await this.#send({ method: 'PATCH', path: this.#path(key), headers }, options);
+    const response = await this.#call(key, { method: 'PATCH', ttl: options.ttl }, options);
     return response && { ttl: ttlOf(response) };
   }
 
@@ -152,81 +142,71 @@ export class KaskClient {
   }
 
   /**
-   * Closes all connections, except those that were busy at a `setSecureContext`: these end when they have
-   * been idle for 8 s. Calls in progress can open new ones. Idle connections do not keep a process alive.
+   * Ends the repeats of failed logouts, and closes all connections but those that were busy at a
+   * `setSecureContext`. Calls in progress can open new ones. A process also exits without this call.
    */
   close(): void {
+    this.#failedLogouts.clear();
     this.#connections.close();
   }
 
-  #path(key: string): string {
+  /** Sends a request after the earlier calls for its key. Resolves with undefined for an absent session. */
+  async #call(key: string, parts: Omit<KaskRequest, 'path'>, options: CallOptions) {
     if (key === '') throw new TypeError('The key of a session is empty');
-    return this.#basePath + encodeURIComponent(key);
-  }
-
-  #send(request: KaskRequest, options: SetOptions & DeleteOptions): Promise<KaskResponse | undefined> {
-    const { ttl, final, verify } = options;
+    if (parts.method !== 'PUT' && isMalformed(key)) return undefined;
     // A caller that passes on the rest of its own time may have none left.
     const timeoutMs = wholeNumber('timeoutMs', options.timeoutMs ?? this.#timeoutMs, 0);
-    const { method, path } = request;
-    const verifies = method === 'PUT' && Boolean(verify);
-    const endsAt = performance.now() + timeoutMs;
-    const signal = AbortSignal.timeout(timeoutMs);
-    return this.#order.run(path, {
-      method,
-      closesKey: method === 'DELETE' && Boolean(final),
-      verifies,
-      form: `${method} ${ttl} ${verifies}`,
-      resultIfReplaced: REPLACED,
-      endsAt,
-      signal,
-      send: async (isOvertaken) => {
-        const deadline = { signal, endsAt };
-        const response = await this.#sendWithRetries(request, deadline);
-        // A later logout of this client removes the value in any case.
-        if (verifies && !(await this.#exists(path, deadline)) && !isOvertaken())
-          throw new KaskRefused(KEY_CLOSED, { problem: 'key_closed' });
-        return response;
-      },
+    const request = { ...parts, path: this.#basePath + encodeURIComponent(key) };
+    const send = async (isOvertaken: () => boolean): Promise<KaskResponse | undefined> => {
+      const endsAt = performance.now() + timeoutMs;
+      const response = await this.#sendWithRetries(request, endsAt);
+      // A later logout of this client removes the value in any case.
+      if (request.verify && !(await this.#exists(request.path, endsAt)) && !isOvertaken())
+        throw new KaskRefused(KEY_CLOSED, { problem: 'key_closed' });
+      return response;
+    };
+    const queue: KeyQueue =
+      this.#queues.get(key) ??
+      new KeyQueue(() => this.#queues.get(key) === queue && this.#queues.delete(key));
+    this.#queues.set(key, queue);
+    return queue.add({ ...request, timeoutMs, send }).catch((error: unknown) => {
+      if (request.final && error instanceof KaskUnavailable) this.#failedLogouts.add(request.path);
+      throw error;
     });
   }
 
   /** Reads a key after a write. If the read fails, the outcome of the write is unknown. */
-  async #exists(path: string, deadline: Deadline): Promise<boolean> {
+  async #exists(path: string, endsAt: number): Promise<boolean> {
     try {
-      return (await this.#sendWithRetries({ method: 'GET', path }, deadline)) !== undefined;
+      return (await this.#sendWithRetries({ method: 'GET', path }, endsAt)) !== undefined;
     } catch (error) {
       if (!(error instanceof KaskUnavailable)) throw error;
-      const { message, status, problem, retryAfterMs } = error;
-      throw new KaskUnavailable(`PUT is not verified: ${message}`, true, { status, problem, retryAfterMs });
+      throw new KaskUnavailable(`PUT is not verified: ${error.message}`, true, error);
     }
   }
 
-  async #sendWithRetries(request: KaskRequest, deadline: Deadline): Promise<KaskResponse | undefined> {
+  async #sendWithRetries(request: KaskRequest, endsAt: number): Promise<KaskResponse | undefined> {
     /** The latest failure after which the request may have been applied. */
     let uncertain: KaskUnavailable | undefined;
     for (let pauseMs = FIRST_PAUSE_MS, retriesLeft = this.#retries; ; pauseMs *= 2, retriesLeft--) {
       try {
-        return checkResponse(request, await this.#connections.send(request, deadline));
+        return checkResponse(request, await this.#connections.send(request, endsAt));
       } catch (error) {
         if (!(error instanceof KaskUnavailable)) throw error;
         if (error.outcomeUnknown) uncertain = error;
         if (retriesLeft === 0 || !canRetry(error, request)) throw uncertain ?? error;
         // Random, so that clients do not retry at the same time.
         const waitMs = (error.retryAfterMs ?? 0) + Math.random() * pauseMs;
-        if (performance.now() + waitMs >= deadline.endsAt) throw uncertain ?? error;
+        if (performance.now() + waitMs >= endsAt) throw uncertain ?? error;
         await sleep(waitMs);
       }
     }
   }
 }
 
-/**
- * Kask refuses a key that is too long, has a NUL or is not UTF-8. It may come from a cookie, and has no
- * session.
- */
+/** Kask refuses a key that is too long, has a NUL or is not UTF-8. Such a key may come from a cookie. */
 function isMalformed(key: string): boolean {
-  return Buffer.byteLength(key) > MAX_KEY_BYTES || key.includes('\0') || /\p{Surrogate}/u.test(key);
+  return Buffer.byteLength(key) > MAX_KEY_BYTES || key.includes('\0') || !key.isWellFormed();
 }
 
 function canRetry(error: KaskUnavailable, { method }: KaskRequest): boolean {
@@ -235,8 +215,10 @@ function canRetry(error: KaskUnavailable, { method }: KaskRequest): boolean {
   return method !== 'PUT' || !error.outcomeUnknown;
 }
 
-function ttlHeader({ ttl }: WriteOptions): OutgoingHttpHeaders {
-  return ttl === undefined ? {} : { 'kask-ttl': String(ttl) };
+/** Reads a number, which may be the text of an environment variable. Throws a TypeError for anything else. */
+function wholeNumber(name: string, value: number | string, least: number): number {
+  if (/^\s*\d+\s*$/.test(String(value)) && Number(value) >= least) return Number(value);
+  throw new TypeError(`The option ${name} must be a whole number, at least ${least}, without a unit`);
 }
 
 function ttlOf({ headers: { 'kask-ttl': seconds } }: KaskResponse): number | undefined {

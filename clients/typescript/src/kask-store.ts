@@ -1,9 +1,8 @@
 import { callbackify } from 'node:util';
 import { type Session, type SessionData, Store } from 'express-session';
 import { type KaskClient, KaskRefused, KaskUnavailable } from './kask-client.js';
-import { discardAppSession, isLogoutRecord } from './openid-connect.js';
+import { discardAppSession, identify, isLogoutRecord } from './openid-connect.js';
 import { type Secrets, Signer } from './signer.js';
-import { StoredSessions } from './stored-sessions.js';
 
 export { UNSIGNED } from './signer.js';
 
@@ -65,7 +64,11 @@ export class KaskStore extends Store {
   readonly #final: boolean;
   /** The expiry of each result of `get`, unless its TTL ends earlier. */
   readonly #storedUntil = new WeakMap<SessionData, number>();
-  readonly #stored = new StoredSessions();
+  /**
+   * The sessions that this store has read or written. If the key of such a session is closed, its logout
+   * came later, and has to win. Any other session is new, and would be lost in a closed key.
+   */
+  readonly #stored = new WeakMap<object, string>();
   #hasWarned = false;
 
   constructor(options: KaskStoreOptions) {
@@ -132,7 +135,7 @@ export class KaskStore extends Store {
   /** express-session copies each result of `get` into the object that it later passes to `set`. */
   override createSession(...[request, data]: Parameters<Store['createSession']>): Session & SessionData {
     const session = super.createSession(request, data);
-    this.#stored.add(session.id, session);
+    this.#stored.set(...identify(session.id, session));
     return session;
   }
 
@@ -163,7 +166,7 @@ export class KaskStore extends Store {
     const value = stored && this.#signer.verify(key, stored.value);
     if (!value) return null;
     const session = this.#parse(new TextDecoder().decode(value));
-    this.#stored.add(sid, session);
+    this.#stored.set(...identify(sid, session));
     const writtenExpiry = expiryOf(session);
     if (writtenExpiry === undefined) return session;
     const ttlEnd = askedAt + stored.ttl * 1000;
@@ -192,9 +195,13 @@ export class KaskStore extends Store {
     // With `absoluteDuration: false`, express-openid-connect gives the record of a logout no lifetime.
     const ttl = wanted === 0 ? LONGEST_TTL_SECONDS : wanted;
     const value = this.#signer.sign(key, this.#serializer.stringify(session));
+    const [object, identity] = identify(sid, session);
     try {
-      const granted = await this.#client.set(key, value, { ttl, verify: !this.#stored.has(sid, session) });
-      this.#stored.add(sid, session);
+      const granted = await this.#client.set(key, value, {
+        ttl,
+        verify: this.#stored.get(object) !== identity,
+      });
+      this.#stored.set(object, identity);
       this.#warnIfShortened(wanted, granted.ttl);
     } catch (error) {
       if (error instanceof KaskRefused && error.problem === 'key_closed') discardAppSession(session);
@@ -217,7 +224,8 @@ export class KaskStore extends Store {
       const granted = await this.#client.touch(this.#prefix + sid, { ttl: wanted && wanted + margin });
       this.#warnIfShortened(wanted, granted?.ttl);
     } catch (error) {
-      if (!(ignoresTemporaryErrors && isTemporary(error))) throw error;
+      const isOverBudget = error instanceof KaskRefused && error.problem === 'over_budget';
+      if (!ignoresTemporaryErrors || !(error instanceof KaskUnavailable || isOverBudget)) throw error;
     }
   }
 
@@ -262,10 +270,4 @@ function expiryOf({ cookie }: SessionData): number | undefined {
   // In a parsed session the expiry is a string.
   const expiry = new Date(cookie?.expires || NaN).getTime();
   return Number.isNaN(expiry) ? undefined : expiry;
-}
-
-function isTemporary(error: unknown): boolean {
-  return (
-    error instanceof KaskUnavailable || (error instanceof KaskRefused && error.problem === 'over_budget')
-  );
 }

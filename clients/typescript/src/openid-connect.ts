@@ -16,9 +16,16 @@ export function isLogoutRecord(id: string): boolean {
 }
 
 /** Returns the `request.appSession` in a value of the library, and undefined for any other session. */
-export function appSessionOf(session: object): Record<string, unknown> | undefined {
+function appSessionOf(session: object): Record<string, unknown> | undefined {
   const { header, data } = session as Partial<Envelope>;
   return typeof header?.uat === 'number' && data && typeof data === 'object' ? data : undefined;
+}
+
+/** Returns the object that stands for a session between its writes, and its identity, for any library. */
+export function identify(sid: string, session: object): [object, string] {
+  const appSession = appSessionOf(session);
+  // At a login, the library keeps the object of the anonymous session, and adds the ID token.
+  return appSession ? [appSession, `${sid}\0${String(appSession.id_token)}`] : [session, sid];
 }
 
 /**

@@ -1,49 +1,46 @@
+// Reads PEM by the rules of the service's src/config/tls/pem.ts. node:tls silently skips a block that does
+// not begin a line, and ignores all certificates after a damaged one.
 import { X509Certificate } from 'node:crypto';
 
-const CERTIFICATE_BEGIN = /-----BEGIN (?:X509 |TRUSTED )?CERTIFICATE-----/g;
-/** Matches the text through the next END line of a certificate. OpenSSL reads this much at a time. */
-const THROUGH_CERTIFICATE = /[^]*?-----END (?:X509 |TRUSTED )?CERTIFICATE-----[^\n]*\n?/gy;
+/** Matches a block whose first line is commented out, and every other comment. */
+const COMMENT = /^[^\S\r\n]*#(?:[# \t]*-----BEGIN [^-]*-----[^-]*-----END [^-]*-----|.*)/gm;
+/** Captures the label, the cipher of an encrypted key in OpenSSL's traditional format, and the base64. */
+const BLOCK =
+  /-----BEGIN ([A-Z\d ]{1,40})-----(?:\s*Proc-Type: 4,ENCRYPTED\s+DEK-Info: (\S+)\s)?([A-Za-z\d+/=\s]*)-----END \1-----/g;
 
-/** The start of anything that is meant to have certificates, even if OpenSSL would skip it. */
-const ANY_BEGIN = /BEGIN (?:(?:X509 |TRUSTED )?CERTIFICATE(?! REQUEST)|PKCS7)|^-----B?E?G?I?(?![^])/gim;
+/** The signs of a damaged block, in a text in which each intact block has become a NUL. */
+const FAULTS: [pattern: RegExp, reason: string][] = [
+  [/-----BEGIN [A-Z\d ]{1,40}-----/, 'has a block without its END line, or with other text than base64'],
+  [
+    /\p{Dash}(BEGIN|END)\s[A-Z\d ]{0,40}(CERTIFICATE|KEY|CRL|PKCS7)\p{Dash}|\bMII[A-Za-z\d+/]{57}|-----B[A-Z\d ]*$/u,
+    'has a block with a damaged or missing BEGIN line',
+  ],
+  [/[^\s\0][^\S\r\n]*\0/, 'has text before -----BEGIN; only # comments a block out'],
+];
 
-/** Removes the lines that begin with `#`, such as those of a retired certificate. */
-export function withoutComments(pem: string): string {
-  return pem.replace(/^\uFEFF?[ \t]*#.*\r?\n?/gm, '');
+/** Returns the intact blocks in the strict form of RFC 7468, whatever white space they have. */
+export function blocksOf(pem: string): string[] {
+  return [...pem.replace(COMMENT, '').matchAll(BLOCK)].map(([, label, cipher, base64 = '']) => {
+    const headers = cipher ? `Proc-Type: 4,ENCRYPTED\nDEK-Info: ${cipher}\n\n` : '';
+    const lines = base64.replace(/\s+/g, '').replace(/.{1,64}/g, '$&\n');
+    return `-----BEGIN ${label}-----\n${headers}${lines}-----END ${label}-----\n`;
+  });
 }
 
-/**
- * Returns all certificates of a PEM text, and skips comments and other blocks. Throws an Error with the cause
- * if there is none, or if one is unreadable. node:tls would silently use only the certificates before it.
- */
-export function parseCertificates(text: string): X509Certificate[] {
-  const pem = withoutComments(text);
-  const blocks = pem.match(THROUGH_CERTIFICATE) ?? [];
-  const certificates = blocks.map((block, index) => parseBlock(block, `certificate ${index + 1}`));
-  const rest = pem.slice(blocks.join('').length);
-  if (isUtf16(rest)) throw new Error('has text in UTF-16; save it as ASCII');
-  if (rest.split('-----BEGIN').length > rest.split(/-----END [\w ]+-----/).length)
-    throw new Error('has a last block without an END line');
-  if (certificates.length === 0)
-    throw new Error('has no certificate in PEM format; pass the text of the file, not its path or DER');
-  if ((pem.match(ANY_BEGIN) ?? []).length > certificates.length)
-    throw new Error('has a block in PKCS#7, or one that does not begin with -----BEGIN CERTIFICATE-----');
-  return certificates;
-}
-
-function parseBlock(block: string, name: string): X509Certificate {
-  if (isUtf16(block)) throw new Error('has text in UTF-16; save it as ASCII');
-  if (/-----\r[^\r\n]/.test(block)) throw new Error('has lines that end with CR alone; use LF or CRLF');
-  if (/-----END .*-----BEGIN/.test(block))
-    throw new Error(`lacks a line break between an END line and a BEGIN line, at ${name}`);
-  if ((block.match(CERTIFICATE_BEGIN) ?? []).length > 1) throw new Error(`lacks the END line of ${name}`);
-  try {
-    return new X509Certificate(block);
-  } catch {
-    throw new Error(`has an unreadable ${name}; check its lines for indentation, damage and missing breaks`);
-  }
-}
-
-function isUtf16(text: string): boolean {
-  return text.includes([...'-----BEGIN'].join('\0'));
+/** Returns the blocks of all certificates. Throws an Error if there is none, or if one is damaged. */
+export function certificatesOf(pem: string): string[] {
+  if (pem.includes('\0')) throw new Error('is binary, as DER and UTF-16 are; save it as PEM in ASCII');
+  const rest = pem.replace(COMMENT, '').replace(BLOCK, '\0');
+  for (const [pattern, reason] of FAULTS) if (pattern.test(rest)) throw new Error(reason);
+  const all = blocksOf(pem);
+  if (all.some((block) => /^-----BEGIN (PKCS7|CMS)-/.test(block))) throw new Error('has a block in PKCS#7');
+  const blocks = all.filter((block) => /^-----BEGIN (TRUSTED |X509 )?CERTIFICATE-/.test(block));
+  if (blocks.length === 0) throw new Error('has no certificate in PEM format; pass its text, not its path');
+  for (const [index, block] of blocks.entries())
+    try {
+      new X509Certificate(block);
+    } catch {
+      throw new Error(`has an unreadable certificate ${index + 1}`);
+    }
+  return blocks;
 }

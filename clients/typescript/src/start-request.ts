@@ -14,12 +14,16 @@ interface HeaderHook {
  * @param options their `path` is the base path, which error trackers and tracing see instead of the real one
  */
 export function startRequest(options: RequestOptions, call: KaskRequest): ClientRequest {
-  const { method, path, headers, body } = call;
+  const { method, path, body, ttl, final } = call;
   // `end` would throw too, but only after the request has taken a connection.
   if (body && typeof body !== 'string' && !isUint8Array(body))
     throw Object.assign(new TypeError('The value must be a string or a Uint8Array'), {
       code: 'ERR_INVALID_ARG_TYPE',
     });
+  const headers: Record<string, string> = {};
+  if (method === 'PUT') headers['content-type'] = 'application/octet-stream';
+  if (ttl !== undefined) headers['kask-ttl'] = String(ttl);
+  if (final) headers['kask-final'] = 'true';
   // Not `http.request`: packages such as global-agent replace that function, and send through a proxy.
   const request = new ClientRequest({ ...options, method, headers });
   // An error after the start of the response also ends the response.

@@ -1,7 +1,7 @@
-import { createPrivateKey, type KeyObject, type X509Certificate } from 'node:crypto';
+import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import type { AgentOptions } from 'node:https';
 import { createSecureContext, type SecureContextOptions } from 'node:tls';
-import { parseCertificates, withoutComments } from './pem.js';
+import { blocksOf, certificatesOf } from './pem.js';
 
 /** Trusted authorities and the client certificate, in PEM, as for node:tls. */
 export type ClientTls = Pick<SecureContextOptions, 'ca' | 'cert' | 'key' | 'passphrase'>;
@@ -30,17 +30,22 @@ function copyOf(part: unknown): unknown {
 export function parseTls(tls: ClientTls): AgentOptions {
   if (tls.ca === '' || (Array.isArray(tls.ca) && tls.ca.length === 0))
     throw new TypeError('The option tls.ca is empty. To trust the default authorities, omit it');
-  certificatesOf(tls, 'ca');
-  const chains = certificatesOf(tls, 'cert');
-  assertPairs(chains, tls);
+  const ca = filesOf(tls, 'ca').flat();
+  // OpenSSL would skip an intermediate that is marked as TRUSTED CERTIFICATE.
+  const chains = filesOf(tls, 'cert').map((blocks) => blocks.map((block) => new X509Certificate(block)));
+  const keys = keysOf(tls);
+  if ((chains.length === 0) !== (keys.length === 0)) throw invalid('cert and key need each other');
+  const pairs = chains.filter(([leaf]) => keys.some((key) => leaf?.checkPrivateKey(key)));
+  if (pairs.length < Math.max(chains.length, keys.length))
+    throw invalid('key does not match the first certificate in cert');
   try {
     const secureContext = createSecureContext({
       // Trusts an intermediate authority in `ca` without its root, as curl does.
       allowPartialTrustChain: tls.ca !== undefined,
       ...tls,
-      ca: tls.ca && [tls.ca].flat().map((pem) => withoutComments(String(pem))),
-      // In the original text, OpenSSL would skip an intermediate that is marked as TRUSTED CERTIFICATE.
+      ca: tls.ca && ca,
       cert: chains.map((chain) => chain.join('')),
+      key: keys.map((key) => key.export({ type: 'pkcs8', format: 'pem' })),
     });
     // The agent would copy the PEM texts into the name of its pool for each request.
     return { secureContext, ...tls, ca: undefined, cert: undefined, key: undefined };
@@ -50,11 +55,11 @@ export function parseTls(tls: ClientTls): AgentOptions {
   }
 }
 
-/** Returns the certificates of each text in a part. */
-function certificatesOf(tls: ClientTls, part: 'ca' | 'cert'): X509Certificate[][] {
+/** Returns the certificates of each file in a part. */
+function filesOf(tls: ClientTls, part: 'ca' | 'cert'): string[][] {
   return [tls[part] ?? []].flat().map((pem, index) => {
     try {
-      return parseCertificates(String(pem));
+      return certificatesOf(String(pem));
     } catch (error) {
       const name = Array.isArray(tls[part]) ? `${part}[${index}]` : part;
       throw invalid(`${name} ${(error as Error).message}`);
@@ -62,24 +67,17 @@ function certificatesOf(tls: ClientTls, part: 'ca' | 'cert'): X509Certificate[][
   });
 }
 
-function assertPairs(chains: X509Certificate[][], { key, passphrase }: ClientTls): void {
-  const keys = [key ?? []]
-    .flat()
-    .map((each) => (typeof each === 'object' && 'pem' in each ? each : { pem: each }))
-    .map((each) => parseKey(each.pem, each.passphrase ?? passphrase ?? undefined));
-  if ((chains.length === 0) !== (keys.length === 0)) throw invalid('cert and key need each other');
-  const pairs = chains.filter(([leaf]) => keys.some((one) => leaf?.checkPrivateKey(one)));
-  if (pairs.length < Math.max(chains.length, keys.length))
-    throw invalid('key does not match the first certificate in cert');
-}
-
-function parseKey(pem: string | Buffer, passphrase?: string): KeyObject {
-  try {
-    return createPrivateKey({ key: pem, passphrase });
-  } catch {
-    // The original message can contain the passphrase.
-    throw invalid(`key ${faultOfKey(String(pem), passphrase)}`);
-  }
+function keysOf(tls: ClientTls): KeyObject[] {
+  return [tls.key ?? []].flat().map((each) => {
+    const key = typeof each === 'object' && 'pem' in each ? each : { pem: each };
+    const [pem, passphrase] = [String(key.pem), key.passphrase ?? tls.passphrase];
+    try {
+      return createPrivateKey({ key: blocksOf(pem).join(''), passphrase });
+    } catch {
+      // The original message can contain the passphrase.
+      throw invalid(`key ${faultOfKey(pem, passphrase)}`);
+    }
+  });
 }
 
 function faultOfKey(pem: string, passphrase?: string): string {
@@ -87,8 +85,7 @@ function faultOfKey(pem: string, passphrase?: string): string {
     return 'has a passphrase that is not a string';
   if (!pem.includes('PRIVATE KEY-----'))
     return 'has no private key in PEM format; pass the text of the file in ASCII, not its path or DER';
-  if (!pem.includes('ENCRYPTED'))
-    return 'is unreadable; check its lines for indentation, damage and line breaks';
+  if (!pem.includes('ENCRYPTED')) return 'is damaged';
   if (passphrase === undefined) return 'is encrypted, and passphrase is missing';
   return 'is encrypted, and passphrase does not decrypt it; a final line break counts as part of passphrase';
 }

@@ -1,13 +1,13 @@
+import { execFile } from 'node:child_process';
 import { createPrivateKey } from 'node:crypto';
 import dns from 'node:dns';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer, type RequestListener, type Server, type ServerResponse } from 'node:http';
 import https from 'node:https';
 import net, { type AddressInfo } from 'node:net';
-import { setTimeout as sleep } from 'node:timers/promises';
 import nodeTls from 'node:tls';
-import { inspect } from 'node:util';
+import { inspect, promisify } from 'node:util';
 import {
   KaskClient,
   type KaskClientOptions,
@@ -16,11 +16,13 @@ import {
   KaskRefused,
   KaskUnavailable,
 } from '../../../clients/typescript/src/kask-client.js';
+import { readPemWith } from '../../../src/config/tls/pem-contents.js';
 import { ALL_BYTES } from '../../contract/http-contract.js';
 import { Application } from '../../harness/service/application.js';
 import { readPems } from '../../harness/http/certificate-shapes.js';
 import { CertificateAuthority, createCertificates, type KeyPair } from '../../harness/http/certificates.js';
 import { eventually } from '../../harness/poll.js';
+import { REPOSITORY } from '../../harness/repository.js';
 import { freePort } from '../../harness/system/free-ports.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
@@ -170,16 +172,51 @@ it.each(['route', 'path'])(
 describe('KaskClient during an outage', () => {
   it('throws KaskUnavailable, and works again with the next process', async () => {
     const port = await freePort();
-    const client = clientOf(`http://127.0.0.1:${port}`, { retries: 1 });
-    for (const call of [client.get(KEY), client.set(KEY, 'value'), client.delete(KEY), client.touch(KEY)]) {
-      const error = await errorOf(call);
+    const client = clientOf(`http://127.0.0.1:${port}`);
+    const brief = { timeoutMs: 1_000 };
+    const calls = [
+      client.get(KEY, brief),
+      client.set(`${KEY}1`, 'value', brief),
+      client.delete(`${KEY}2`, brief),
+      client.touch(KEY, brief),
+    ];
+    for (const error of await Promise.all(calls.map(errorOf))) {
       expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: false });
       expect(error.message).toMatch(/ECONNREFUSED/);
     }
     const kask = await Application.start({ listen_port: port });
     await client.set(KEY, 'value');
     await kask.stop();
-    expect(await errorOf(client.get(KEY))).toBeInstanceOf(KaskUnavailable);
+    const error = await errorOf(client.get(KEY, { timeoutMs: 0 }));
+    expect(error.message).toBe('GET failed: timeout while waiting for a connection');
+    expect(await errorOf(client.get(KEY, brief))).toBeInstanceOf(KaskUnavailable);
+  });
+
+  it('repeats a failed logout when Kask is back', async () => {
+    const settings = {
+      listen_port: await freePort(),
+      storage: 'embedded',
+      embedded: { path: temporaryDirectory() },
+    };
+    const kask = await Application.start(settings);
+    const client = clientOf(kask.origin);
+    await client.set(KEY, 'value');
+    await kask.stop();
+    expect(await errorOf(client.delete(KEY, { final: true, timeoutMs: 50 }))).toBeInstanceOf(KaskUnavailable);
+    await Application.start(settings);
+    await eventually(async () => expect(await client.get(KEY)).toBeUndefined(), 30_000);
+    await expect(client.set(KEY, 'late', { verify: true })).rejects.toMatchObject({ problem: 'key_closed' });
+  });
+
+  it('lets its process exit while it repeats a logout', async () => {
+    const code = `
+      const { KaskClient } = require('./clients/typescript/src/kask-client.ts');
+      const client = new KaskClient({ url: 'http://127.0.0.1:${await freePort()}/', timeoutMs: 200 });
+      for (let key = 0; key < 100; key++) client.delete('key' + key, { final: true }).catch(() => {});
+      setTimeout(console.log, 1_100, 'done');`;
+    const options = { cwd: REPOSITORY, timeout: 50_000 };
+    const output = await promisify(execFile)(process.execPath, ['--import', 'tsx', '-e', code], options);
+    expect(output).toEqual({ stdout: 'done\n', stderr: '' });
   });
 
   it('reports the problem and Retry-After of the service', async () => {
@@ -246,8 +283,9 @@ describe('KaskClient with TLS', () => {
     expect(await errorOf(anonymous.get(KEY))).toMatchObject({ status: 401, problem: 'not_authorized' });
   });
 
-  it('accepts an encrypted key', async () => {
-    const options = { tls: { ca, cert, key: encrypted, passphrase: 'open, please' } };
+  it.each(['pkcs8', 'sec1'] as const)('accepts an encrypted key in the format %s', async (type) => {
+    const pem = createPrivateKey(key).export({ type, format: 'pem', ...encryption });
+    const options = { tls: { ca, cert, key: pem, passphrase: 'open, please' } };
     await clientOf(kask.origin, options).set(KEY, 'value');
   });
 
@@ -266,7 +304,7 @@ describe('KaskClient with TLS', () => {
 
   it('passes other options of node:tls to its connections', async () => {
     const named = { ...tls, servername: 'other.example' };
-    const error = await errorOf(clientOf(kask.origin, { tls: named, retries: 0 }).get(KEY));
+    const error = await errorOf(clientOf(kask.origin, { tls: named, timeoutMs: 2_000 }).get(KEY));
     expect(error.message).toContain('other.example');
   });
 
@@ -280,11 +318,7 @@ describe('KaskClient with TLS', () => {
 
   it.each([
     ['a path', { key: certificates.clientKey }, 'key has no private key in PEM format'],
-    [
-      'indented',
-      { key: ` ${readFileSync(certificates.clientKey, 'utf8')}` },
-      'check its lines for indentation',
-    ],
+    ['cut off', { key: key.subarray(0, 100) }, 'key is damaged'],
     ['encrypted', { key: encrypted }, 'key is encrypted, and passphrase is missing'],
     ['given a wrong passphrase', { key: encrypted, passphrase: 'wrong' }, 'passphrase does not decrypt it'],
     ['of another pair', { key: readFileSync(certificates.serverKey) }, 'key does not match'],
@@ -300,7 +334,7 @@ describe('KaskClient with TLS', () => {
   });
 
   it('sends nothing to a server that it does not trust', async () => {
-    const options = { tls: { ...tls, ca: readFileSync(certificates.strangerCa) }, retries: 0 };
+    const options = { tls: { ...tls, ca: readFileSync(certificates.strangerCa) }, timeoutMs: 2_000 };
     const error = await errorOf(clientOf(kask.origin, options).set(KEY, 'value'));
     expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: false });
     expect(error.message).toMatch(/certificate/);
@@ -318,9 +352,8 @@ describe('KaskClient with TLS', () => {
     });
     await once(proxy.unref().listen(0, '127.0.0.1'), 'listening');
     const origin = `https://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
-    const error = await errorOf(clientOf(origin, { tls, retries: 0 }).set(KEY, 'value'));
-    expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: false });
-    await clientOf(origin, { tls }).set(KEY, 'value');
+    await clientOf(origin, { tls, retries: 0, timeoutMs: 30_000 }).set(KEY, 'value');
+    expect(connections).toBe(3);
     proxy.close();
   });
 
@@ -423,7 +456,7 @@ describe('KaskClient.setSecureContext', () => {
     await write('keep-alive');
     list.pop();
     client.setSecureContext({ ca: list });
-    await expect(write('close')).rejects.toThrow(/certificate/);
+    await expect(client.get(KEY, { timeoutMs: 2_000 })).rejects.toThrow(/certificate/);
   });
 
   it('notices a renewal inside the same lists', async () => {
@@ -479,18 +512,15 @@ describe('KaskClient.setSecureContext', () => {
 
   describe.each(['ca', 'cert'] as const)('with several blocks in %s', (part) => {
     it.each([
-      ['no line break between them', first.cert.trim() + ca, 'lacks a line break'],
       ['a damaged one', first.cert + damaged + ca, 'unreadable certificate 2'],
-      ['an indented one', first.cert + ca.replace(/^/gm, '  '), 'unreadable certificate 2'],
-      ['one on a single line', first.cert + ca.replaceAll('\n', ' '), 'unreadable certificate 2'],
-      ['one without its BEGIN line', first.cert + ca.replace(/.*\n/, ''), 'unreadable certificate 2'],
-      ['a cut-off one', `${first.cert + ca.slice(0, 200)}\n${ca}`, 'lacks the END line of certificate 2'],
-      ['a damaged key', first.cert + first.key.replace(/\n./, '\n') + ca, 'unreadable certificate 2'],
-      ['one with CR as its line break', first.cert + ca.replaceAll('\n', '\r'), 'CR alone'],
+      ['one without its BEGIN line', first.cert + ca.replace(/.*\n/, ''), 'missing BEGIN line'],
+      ['a cut-off one', `${first.cert + ca.slice(0, 200)}\n${ca}`, 'without its END line'],
+      ['one with escaped line breaks', first.cert + ca.replaceAll('\n', '\\n'), 'other text than base64'],
+      ['one after other text', `${first.cert}// ${ca}`, 'text before -----BEGIN'],
       ['one in UTF-16', Buffer.concat([Buffer.from(first.cert), Buffer.from(ca, 'utf16le')]), 'UTF-16'],
-      ['one with four dashes', first.cert + ca.replaceAll('-----', '----'), 'does not begin with'],
+      ['one with four dashes', first.cert + ca.replaceAll('-----', '----'), 'missing BEGIN line'],
       ['one in PKCS#7', first.cert + ca.replaceAll('CERTIFICATE', 'PKCS7'), 'PKCS#7'],
-      ['one that ends in its BEGIN line', first.cert + ca.slice(0, 8), 'does not begin with'],
+      ['one that ends in its BEGIN line', first.cert + ca.slice(0, 8), 'missing BEGIN line'],
       ['no certificate', first.key + renewed.key, 'has no certificate'],
     ])('names the cause for %s, and keeps the previous files', async (_title, pem, cause) => {
       expect(() => client.setSecureContext({ [part]: pem })).toThrow(new RegExp(`: ${part} .*${cause}`));
@@ -518,6 +548,39 @@ describe('KaskClient.setSecureContext', () => {
   ])('trusts the last authority in a ca with %s', async (_title, pem) => {
     client.setSecureContext({ ca: pem });
     await write('close');
+  });
+
+  it.each<[string, (pem: string) => string | Buffer]>([
+    ['indented lines', (pem) => pem.replace(/^/gm, '  ')],
+    ['a no-break space before each block', (pem) => pem.replaceAll('-----BEGIN', '\u00a0-----BEGIN')],
+    ['no line break between blocks', (pem) => pem.replace(/(END .*)\n/g, '$1')],
+    ['blanks for line breaks', (pem) => pem.replaceAll('\n', ' ')],
+    ['blanks at the ends of lines', (pem) => pem.replaceAll('\n', ' \n')],
+    ['CR', (pem) => pem.replaceAll('\n', '\r')],
+    ['empty lines', (pem) => pem.replaceAll('\n', '\n\n')],
+    ['a comment in Latin-1', (pem) => Buffer.from(`# Zürich\n${pem}`, 'latin1')],
+    ['banners', (pem) => `=== BEGIN CERTIFICATE ===\n${pem}--- END CERTIFICATE ---\n`],
+    ['blocks whose first line is commented out', (pem) => `# ${renewed.key}# ${renewed.cert}${pem}`],
+    ['a damaged block that it does not need', (pem) => pem + renewed.key.replace(/\n./, '\n')],
+  ])('takes files with %s, as the service does', async (_title, save) => {
+    const intermediate = authority.issueAuthority('Intermediate');
+    const { cert, key } = pemsOf(intermediate.issueClient('below'));
+    const chain = cert + readFileSync(intermediate.certificate, 'utf8');
+    const tls = { ca: save(first.cert + ca), cert: save(chain), key: save(key) };
+    const file = `${temporaryDirectory()}/saved`;
+    for (const [part, pem] of Object.entries(tls)) {
+      writeFileSync(file, pem);
+      const content = part === 'key' ? 'an unencrypted private key' : 'certificates';
+      expect(readPemWith(file, content)).toEqual(expect.any(String));
+    }
+    client.setSecureContext(tls);
+    await write('close');
+    expect(handshakes).toEqual(['below']);
+  });
+
+  it('trusts no authority whose first line is commented out', async () => {
+    client.setSecureContext({ ca: `${first.cert}# ${ca}` });
+    await expect(client.get(KEY, { timeoutMs: 2_000 })).rejects.toThrow(/certificate/);
   });
 
   it('sends an intermediate that is marked as TRUSTED CERTIFICATE', async () => {
@@ -620,39 +683,46 @@ describe('KaskClient with a failing server', () => {
     expect([first.status, connections]).toEqual([outcome, 6]);
   });
 
-  it('keeps its idle connection if DNS fails for another one', async () => {
+  it('uses its idle connection if DNS fails for another one', async () => {
     const origin = (await serve([success])).replace('127.0.0.1', 'localhost');
     const client = clientOf(origin, { retries: 0 });
     await client.get(KEY);
     let failLookup!: (error: Error) => void;
     const lookup = (_name: string, _options: unknown, done: typeof failLookup) => (failLookup = done);
     jest.spyOn(dns, 'lookup').mockImplementation(lookup as unknown as typeof dns.lookup);
-    const [first, second] = [client.get(KEY), errorOf(client.get(KEY))];
+    const [first, second] = [client.get(KEY), client.get(KEY)];
     await first;
     failLookup(new Error('getaddrinfo EAI_AGAIN'));
-    expect((await second).message).toContain('EAI_AGAIN');
-    expect(await client.get(KEY)).toBeDefined();
+    expect(await second).toBeDefined();
+    expect(connections).toBe(1);
   });
 
   // Kask applies a delete that it reads after a pause, even if the client has given up by then.
   it('sends a delete while any number of reads get no response', async () => {
-    const client = clientOf(await serve([silence]), { timeoutMs: 120_000, retries: 0 });
-    const reads = () => Array.from({ length: 100 }, () => client.get(KEY));
-    void Promise.allSettled([...reads(), client.delete(KEY), ...reads()]);
+    let isPaused = true;
+    const paused: RequestListener = (request, response) => (isPaused ? silence : success)(request, response);
+    const client = clientOf(await serve([paused]), { timeoutMs: 120_000, retries: 0 });
+    const reads = () => Array.from({ length: 400 }, () => client.get('other'));
+    const calls = Promise.allSettled([...reads(), client.delete(KEY), ...reads()]);
     await eventually(() => expect(requests).toContainEqual(expect.stringMatching(/^DELETE/)), 30_000);
+    isPaused = false;
+    server?.closeAllConnections();
+    await calls;
   });
 
   describe('while eight connections are being opened', () => {
     let client: KaskClient;
     let connect: () => void;
+    const early: Promise<unknown>[] = [];
 
     beforeEach(async () => {
       client = clientOf((await serve([success])).replace('127.0.0.1', 'localhost'), { retries: 0 });
       const lookup = jest.spyOn(dns, 'lookup').mockImplementation(() => {});
-      for (let call = 0; call < 8; call++) client.get('early').catch(() => {});
+      for (let call = 0; call < 8; call++) early.push(client.get('early'));
       await eventually(() => expect(lookup).toHaveBeenCalledTimes(8));
       connect = () => lookup.mockRestore();
     });
+    afterEach(() => (connect(), Promise.all(early.splice(0))));
 
     it('lets further calls wait, without a failure to connect', async () => {
       const call = client.set(KEY, 'value');
@@ -688,11 +758,12 @@ describe('KaskClient with a failing server', () => {
     expect(connections).toBe(1);
   });
 
-  it('does not send a write whose timer has fired', async () => {
+  it('does not send a write whose time has run out', async () => {
     const client = clientOf(await serve([success]));
     await client.get(KEY);
-    jest.spyOn(AbortSignal, 'timeout').mockReturnValueOnce(AbortSignal.abort());
-    expect(await errorOf(client.set(KEY, 'value'))).toMatchObject({ outcomeUnknown: false });
+    expect(await errorOf(client.set(KEY, 'value', { timeoutMs: 0 }))).toMatchObject({
+      outcomeUnknown: false,
+    });
     await client.get(KEY);
     expect([requests.length, connections]).toEqual([2, 1]);
   });
@@ -712,7 +783,7 @@ describe('KaskClient with a failing server', () => {
 
   it('reports an unknown outcome if a delete was sent, and its retry was not', async () => {
     const crash: RequestListener = () => server?.close().closeAllConnections();
-    const error = await errorOf(clientOf(await serve([crash])).delete(KEY));
+    const error = await errorOf(clientOf(await serve([crash]), { timeoutMs: 2_000 }).delete(KEY));
     expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: true });
   });
 
@@ -766,14 +837,25 @@ describe('KaskClient with a failing server', () => {
     expect(error).toMatchObject({ name: 'KaskUnavailable', status: 503, outcomeUnknown: true });
   });
 
-  it.each(ALL)('retries %s after a refused connection', async (call) => {
-    jest.spyOn(Math, 'random').mockReturnValue(0.99);
+  it.each(ALL)('tries to connect for %s more often than it retries, and sends it once', async (call) => {
+    const connect = jest.spyOn(net.Socket.prototype, 'connect');
     const port = await freePort();
-    const pending = CALLS[call](clientOf(`http://127.0.0.1:${port}`, { retries: 5 }));
-    await sleep(50);
+    const pending = CALLS[call](clientOf(`http://127.0.0.1:${port}`, { timeoutMs: 30_000 }));
+    await eventually(() => expect(connect.mock.calls.length).toBeGreaterThan(5), 30_000);
     await serve([success], port);
     await pending;
     expect(requests).toHaveLength(1);
+  });
+
+  it('sends a write that could not connect before a later delete', async () => {
+    const connect = jest.spyOn(net.Socket.prototype, 'connect');
+    const port = await freePort();
+    const client = clientOf(`http://127.0.0.1:${port}`, { timeoutMs: 30_000 });
+    const calls = [CALLS.set(client), CALLS.delete(client)];
+    await eventually(() => expect(connect.mock.calls.length).toBeGreaterThan(3), 30_000);
+    await serve([success], port);
+    await Promise.all(calls);
+    expect(requests.map((request) => request.split(' ')[0])).toEqual(['PUT', 'DELETE']);
   });
 
   it('distinguishes a pending delete from a complete and from a failed one', async () => {

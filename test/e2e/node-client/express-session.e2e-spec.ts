@@ -81,7 +81,7 @@ describe('KaskStore', () => {
       touch: (bare: KaskStore) => bare.touch(sid, sessionOf('ada')),
       destroy: (bare: KaskStore) => bare.destroy(sid),
     };
-    const offline = new KaskClient({ url: 'http://127.0.0.1:1/', retries: 0 });
+    const offline = new KaskClient({ url: 'http://127.0.0.1:1/', timeoutMs: 50 });
     const down = new KaskStore({ client: offline, secret: SECRET });
 
     it('resolves each call when Kask has applied it', async () => {
@@ -362,7 +362,7 @@ describe('KaskStore', () => {
   });
 
   it('reports an outage as an error that does not name the session', async () => {
-    const offline = new KaskClient({ url: 'http://127.0.0.1:1/', retries: 0 });
+    const offline = new KaskClient({ url: 'http://127.0.0.1:1/', timeoutMs: 50 });
     const down = promised(new KaskStore({ client: offline, secret: SECRET }));
     await down.touch(sid, sessionOf('ada'));
     const calls = [down.get(sid), down.set(sid, sessionOf('ada')), down.destroy(sid)];

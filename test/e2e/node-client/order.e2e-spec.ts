@@ -225,6 +225,15 @@ describe('a burst of writes to one key', () => {
     await expectArrivals('PUT 1', 'PUT 3', 'PATCH');
   });
 
+  it('finds no session for a replaced renewal if the last one finds none', async () => {
+    const calls = [10, 20, 30].map((ttl) => client.touch(key, { ttl }));
+    await expectArrivals('PATCH');
+    jest.spyOn(performance, 'now').mockReturnValue(performance.now() + 1_000);
+    resume();
+    expect(await Promise.all(calls)).toEqual([undefined, undefined, undefined]);
+    await expectArrivals('PATCH', 'PATCH');
+  });
+
   it('does not lose the verification of a write that has waited for a second', async () => {
     await new KaskClient({ url: kask.url('') }).delete(key, { final: true });
     const calls = [false, true, false].map((verify) => errorOf(client.set(key, '1', { verify })));
@@ -258,7 +267,7 @@ describe('behind a call that hangs', () => {
     expect(await stored()).toBe('2');
   });
 
-  it('a call fails unsent at its own timeout', async () => {
+  it('a call fails unsent if its turn does not come', async () => {
     const hanging = client.set(key, '1');
     const error = await errorOf(client.set(key, '2', { timeoutMs: 20 }));
     expect(error).toMatchObject({ name: 'KaskUnavailable', outcomeUnknown: false });
@@ -267,20 +276,6 @@ describe('behind a call that hangs', () => {
     resume();
     await hanging;
     expect(await stored()).toBe('1');
-  });
-
-  it('a call is not sent if its time has run out, although its timer has not fired yet', async () => {
-    const timeout = new AbortController();
-    const hanging = client.set(key, '1');
-    jest.spyOn(AbortSignal, 'timeout').mockReturnValueOnce(timeout.signal);
-    const late = errorOf(client.set(key, '2', { timeoutMs: 1_000 }));
-    await expectArrivals('PUT 1');
-    jest.spyOn(performance, 'now').mockReturnValue(performance.now() + 1_000);
-    resume();
-    await hanging;
-    await expectArrivals('PUT 1');
-    timeout.abort();
-    expect(await late).toMatchObject({ outcomeUnknown: false });
   });
 
   // Kask drops a write whose connection is closed.

@@ -57,7 +57,7 @@ describe('KaskClient', () => {
     try {
       await client.set('a-secret', 'value');
       expect(await client.get('a-secret')).toMatchObject({ value: Buffer.from('value') });
-      const offline = new KaskClient({ url: `http://127.0.0.1:1${kask.path('')}`, retries: 0 });
+      const offline = new KaskClient({ url: `http://127.0.0.1:1${kask.path('')}`, timeoutMs: 1_000 });
       await expect(offline.get('a-secret')).rejects.toThrow('ECONNREFUSED');
     } finally {
       for (const name of channels) diagnostics.unsubscribe(`http.client.${name}`, record);
