@@ -1,5 +1,6 @@
 // The load of node-client.ts. It runs in a process of its own, so that each run has a new client, and so that
-// its CPU time is that of the client. It gets a `Job` as a message, and answers with a `Result`.
+// its CPU time is that of the client. It gets a `Job` as a message, sends `warm` before the measured calls
+// and a `Result` after them, and runs until it is killed.
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { Socket } from 'node:net';
@@ -14,6 +15,8 @@ interface Steady {
   rate: number;
   pauseSeconds: number;
   afterSeconds: number;
+  /** In place of each call, a page of one user reads the session, and then changes or renews it. */
+  pages?: 'changing' | 'mixed';
 }
 
 /** A number of calls, of which `atOnce` run at a time. */
@@ -30,7 +33,7 @@ export interface Job {
   url: string;
   /** The paths of the PEM files. */
   tls?: Record<'ca' | 'cert' | 'key', string>;
-  /** The Kask processes. */
+  /** The Kask processes, unless they are replaced. */
   pids: number[];
   /** Makes the keys of this run unique. */
   prefix: string;
@@ -80,9 +83,15 @@ function call(index: number, key = keyOf(index)): Promise<unknown> {
   return kind === 5 ? client.touch(key) : client.get(key);
 }
 
+async function page(index: number): Promise<unknown> {
+  await client.get(prefix);
+  const renews = 'pages' in load && load.pages === 'mixed' && index % 3 > 0;
+  return renews ? client.touch(prefix) : client.set(prefix, VALUE);
+}
+
 async function timed(index: number): Promise<Outcome> {
   const startedAt = performance.now();
-  const hasFailed = await call(index).then(
+  const hasFailed = await ('pages' in load ? page(index) : call(index)).then(
     () => false,
     () => true,
   );
@@ -106,9 +115,11 @@ let resumedAt = Infinity;
 
 async function pause(seconds: number): Promise<void> {
   await sleep(1_000);
-  if (seconds > 0) process.kill(pids[0]!, 'SIGSTOP');
-  await sleep(seconds * 1_000);
-  process.kill(pids[0]!, 'SIGCONT');
+  if (seconds > 0) {
+    process.kill(pids[0]!, 'SIGSTOP');
+    await sleep(seconds * 1_000);
+    process.kill(pids[0]!, 'SIGCONT');
+  }
   resumedAt = performance.now();
 }
 
@@ -125,13 +136,14 @@ async function steadily(steady: Steady): Promise<Outcome[]> {
 }
 
 const calls = 'rate' in load ? countOf(load) : load.calls;
-await inTurns({ calls: WARM_UP_CALLS * pids.length, atOnce: 6 }, (index) =>
+await inTurns({ calls: WARM_UP_CALLS * (pids.length || 1), atOnce: 6 }, (index) =>
   call(index, `${prefix}warm-${index}`),
 );
 await inTurns({ calls: calls / LOGOUT_EVERY, atOnce: 6 }, (index) =>
   client.set(keyOf(index * LOGOUT_EVERY), VALUE),
 );
 
+process.send!('warm');
 const kaskCpu = (): number => pids.reduce((sum, pid) => sum + cpuSeconds(pid), 0);
 const connect = mock.method(Socket.prototype, 'connect');
 const before = { at: performance.now(), client: cpuSeconds(process.pid), kask: kaskCpu() };
@@ -143,7 +155,9 @@ const result: Result = {
   calls,
   failed: failures.length,
   failedLater: failures.filter(({ startedAt }) => startedAt >= resumedAt + 1_000).length,
-  failedLogouts: failures.filter(({ index }) => index % LOGOUT_EVERY === 0).map(({ index }) => keyOf(index)),
+  failedLogouts: failures
+    .filter(({ index }) => !('pages' in load) && index % LOGOUT_EVERY === 0)
+    .map(({ index }) => keyOf(index)),
   connections: connect.mock.callCount(),
   medianMs: times[times.length >> 1]!,
   longestMs: times.at(-1)!,
@@ -151,4 +165,5 @@ const result: Result = {
   clientCpuSeconds: cpuSeconds(process.pid) - before.client,
   kaskCpuSeconds: kaskCpu() - before.kask,
 };
-process.send!(result, () => process.exit());
+// The open channel keeps the process alive, so that the client can repeat its failed logouts.
+process.on('message', () => undefined).send!(result);

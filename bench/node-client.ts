@@ -1,11 +1,14 @@
-// Runs the Node.js client of this checkout and of baselines through pauses and bursts, each on new processes
-// of this checkout's Kask with the embedded store. Needs Linux and HAProxy.
+// Runs the Node.js client of this checkout and of baselines through pauses, bursts, a restart and slow
+// storage, each on new processes of this checkout's Kask with the embedded store. Needs Linux and HAProxy.
 // Usage: npm run --silent build && npx tsx bench/node-client.ts [BASELINE...] [--rows REGEXP]
-import { type ChildProcess, fork, spawn } from 'node:child_process';
+import { fork, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, connect } from 'node:net';
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { createServer } from 'node:tls';
 import { program } from 'commander';
 import { KaskClient } from '../clients/typescript/src/kask-client.js';
 import { createCertificates } from '../test/harness/http/certificates.js';
@@ -18,21 +21,27 @@ import type { Job, Load, Result } from './node-client-load.js';
 import { table } from './report.js';
 
 /** The sidecar terminates mutual TLS. `one of three` is behind a TCP balancer without health checks. */
-type Route = 'mutual TLS' | 'plain HTTP' | 'sidecar' | 'one of three';
+type Route = 'mutual TLS' | 'plain HTTP' | 'sidecar' | 'one of three' | 'restart' | 'slow storage';
 
 interface Row {
   route: Route;
   title: string;
   load: Load;
+  /** The delay of each request with slow storage. */
+  delayMs?: number;
 }
 
 interface Site {
   url: string;
   processes: KaskProcess[];
-  proxy?: ChildProcess;
+  proxy?: { kill(): unknown };
+  /** Starts a trouble other than a pause. */
+  disturb?: () => unknown;
 }
 
 const RATES = [300, 1_000];
+/** The time that a client gets after the load to repeat its failed logouts. */
+const REPEATS_MS = 3_000;
 
 const pauses = (route: Route, lengths: number[]): Row[] =>
   lengths.flatMap((pauseSeconds) =>
@@ -48,6 +57,13 @@ const bursts = (route: Route): Row[] => [
   { route, title: '5000 calls at once', load: { calls: 5_000, atOnce: 5_000 } },
 ];
 
+const slow = (delayMs: number, rate: number, pages?: 'changing' | 'mixed'): Row => ({
+  route: 'slow storage',
+  title: `${delayMs} ms, ${rate}${pages ? ` ${pages} pages of one user` : ''}/s`,
+  load: { rate, pauseSeconds: 0, afterSeconds: 11, ...(pages && { pages }) },
+  delayMs,
+});
+
 const ROWS: Row[] = [
   ...pauses('mutual TLS', [0, 2, 5, 20]),
   ...bursts('mutual TLS'),
@@ -60,6 +76,14 @@ const ROWS: Row[] = [
   ...bursts('plain HTTP'),
   ...pauses('sidecar', [2, 5, 20]),
   ...pauses('one of three', [10]),
+  ...RATES.map((rate): Row => ({
+    route: 'restart',
+    title: `${rate}/s`,
+    load: { rate, pauseSeconds: 0, afterSeconds: 7 },
+  })),
+  ...RATES.flatMap((rate) => [slow(250, rate), slow(1_000, rate)]),
+  slow(1_200, 5, 'changing'),
+  slow(1_200, 5, 'mixed'),
 ];
 
 const certificates = createCertificates({ addresses: ['127.0.0.1'] });
@@ -70,7 +94,7 @@ const clientFiles = {
 };
 
 /** Starts Kask with the chart's limit of connections. */
-function startKask(hasTls: boolean): Promise<KaskProcess> {
+function startKask(hasTls: boolean, settings = {}): Promise<KaskProcess> {
   const { serverCertificate: cert, serverKey: key, ca } = certificates;
   return KaskProcess.start({
     storage: 'embedded',
@@ -80,6 +104,7 @@ function startKask(hasTls: boolean): Promise<KaskProcess> {
       tls: { cert, key, client_ca: ca, client_auth: 'required' },
       authorization: { clients: { client: { may: ['read', 'write', 'delete'] } } },
     }),
+    ...settings,
   });
 }
 
@@ -101,10 +126,41 @@ async function behindProxy(processes: KaskProcess[], mode: 'http' | 'tcp'): Prom
   return { url: `https://127.0.0.1:${port}${processes[0]!.path('')}`, processes, proxy };
 }
 
-async function startSite(route: Route): Promise<Site> {
+/** Terminates mutual TLS in front of a process, and delays each request once the site is disturbed. */
+async function behindDelay(kask: KaskProcess, delayMs = 0): Promise<Site> {
+  const { serverCertificate, serverKey } = certificates;
+  const [cert, key, ca] = [serverCertificate, serverKey, certificates.ca].map((file) => readFileSync(file));
+  let isSlow = false;
+  const server = createServer({ cert, key, ca, requestCert: true, noDelay: true }, (socket) => {
+    const upstream = connect(Number(new URL(kask.origin).port), '127.0.0.1').on('error', () => undefined);
+    socket.on('error', () => undefined).on('close', () => setTimeout(() => upstream.destroy(), delayMs));
+    socket.on('data', (bytes: Buffer) => setTimeout(() => upstream.write(bytes), isSlow ? delayMs : 0));
+    upstream.setNoDelay().pipe(socket);
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}${kask.path('')}`;
+  return { url, processes: [kask], proxy: { kill: () => server.close() }, disturb: () => (isSlow = true) };
+}
+
+/** Starts a process that is stopped when the site is disturbed, and started again on the same port. */
+async function restarting(): Promise<Site> {
+  const settings = { listen_port: await freePort(), embedded: { path: temporaryDirectory() } };
+  const processes = [await startKask(true, settings)];
+  const disturb = async (): Promise<void> => {
+    await processes[0]!.stop();
+    const stoppedAt = performance.now();
+    processes[0] = await startKask(true, settings);
+    console.error(`Kask was down for ${Math.round(performance.now() - stoppedAt)} ms`);
+  };
+  return { url: processes[0]!.url(''), processes, disturb };
+}
+
+async function startSite({ route, delayMs }: Row): Promise<Site> {
+  if (route === 'restart') return restarting();
+  if (route === 'slow storage') return behindDelay(await startKask(false), delayMs);
   if (route === 'sidecar') return behindProxy([await startKask(false)], 'http');
   if (route === 'one of three')
-    return behindProxy(await Promise.all([true, true, true].map(startKask)), 'tcp');
+    return behindProxy(await Promise.all([true, true, true].map((hasTls) => startKask(hasTls))), 'tcp');
   const kask = await startKask(route === 'mutual TLS');
   return { url: kask.url(''), processes: [kask] };
 }
@@ -122,24 +178,29 @@ async function countSessions(kask: KaskProcess, keys: string[]): Promise<number>
   return sessions.filter(Boolean).length;
 }
 
-async function measure({ route, load }: Row, checkout: string): Promise<string[]> {
-  const { url, processes, proxy } = await startSite(route);
+async function measure(row: Row, checkout: string): Promise<string[]> {
+  const { route, load } = row;
+  const { url, processes, proxy, disturb } = await startSite(row);
+  const child = fork(path.join(REPOSITORY, 'bench/node-client-load.ts'));
   try {
     const tls = route === 'plain HTTP' ? undefined : clientFiles;
     const job: Job = {
       checkout,
       url,
       tls,
-      pids: processes.map(({ pid }) => pid),
+      pids: route === 'restart' ? [] : processes.map(({ pid }) => pid),
       prefix: randomUUID(),
       load,
     };
-    const child = fork(path.join(REPOSITORY, 'bench/node-client-load.ts'));
-    let result: Result | undefined;
-    child.on('message', (message: Result) => (result = message)).send(job);
-    await once(child, 'close');
-    if (!result) throw new Error('The load has ended without a result');
+    const result = await new Promise<Result>((resolve, reject) => {
+      child.on('close', () => reject(new Error('The load has ended without a result')));
+      child.on('message', (message: Result | 'warm') =>
+        message === 'warm' ? disturb?.() : resolve(message),
+      );
+      child.send(job);
+    });
     const { failedLogouts } = result;
+    if (failedLogouts.length > 0) await sleep(REPEATS_MS);
     const lost =
       processes.length > 1 ? failedLogouts.length : await countSessions(processes[0]!, failedLogouts);
     return [
@@ -150,6 +211,7 @@ async function measure({ route, load }: Row, checkout: string): Promise<string[]
       ),
     ];
   } finally {
+    child.kill();
     proxy?.kill();
     await Promise.all(processes.map((kask) => kask.kill()));
   }
