@@ -83,6 +83,7 @@ describe('KaskStore', () => {
     };
     const offline = new KaskClient({ url: 'http://127.0.0.1:1/', timeoutMs: 50 });
     const down = new KaskStore({ client: offline, secret: SECRET });
+    afterEach(() => offline.close());
 
     it('resolves each call when Kask has applied it', async () => {
       const bare = new KaskStore({ client, secret: SECRET });
@@ -372,6 +373,7 @@ describe('KaskStore', () => {
       expect(error).not.toHaveProperty('code');
       expect(inspect(error, { depth: Infinity, showHidden: true })).not.toMatch(/a-secret/);
     }
+    offline.close();
   });
 });
 
