@@ -5,7 +5,6 @@ import { withTimeout } from '../modules/storage/storage-timeout.js';
 import { type CommandContext, unknownStore } from './command-line.js';
 import { checkCertificates } from './doctor/certificates.js';
 import { checkClock, checkCluster, checkCommitLog, summarizeSchema } from './doctor/cluster.js';
-import { checkEmbeddedStore } from './doctor/embedded.js';
 import { checkCassandraKeys, listKeyIds } from './doctor/keys.js';
 import { checkNodes } from './doctor/nodes.js';
 import { checkService } from './doctor/service.js';
@@ -28,8 +27,6 @@ interface Check {
 
 /** All checks, in the order in which their results are printed. */
 const CHECKS: readonly Check[] = [
-  // This check blocks the event loop, so it runs before any other check starts a timer.
-  { name: 'file', storage: 'embedded', run: checkEmbeddedStore },
   { name: 'service', run: checkService },
   { name: 'certificates', run: checkCertificates },
   { name: 'key files', run: listKeyIds },

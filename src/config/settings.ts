@@ -178,7 +178,7 @@ export class Settings {
 
   /**
    * Kask shortens a longer TTL to this limit. Default: `gc_grace_seconds` of the table, but at least
-   * `default_ttl`. That is 31 days for a table from `kask schema`, and for the embedded store.
+   * `default_ttl`. That is 31 days for a table from `kask schema`. The embedded store allows 20 years.
    */
   @IsWholeNumber({ min: 1, max: 630720000, unit: 'seconds' })
   max_ttl?: number;

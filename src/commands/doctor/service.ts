@@ -3,10 +3,9 @@ import { type CheckResult, fail, ok, warn } from '../../config/check-result.js';
 import { isAuthenticationRequired, type Settings } from '../../config/settings.js';
 import type { Diagnosis } from '../../modules/health/diagnosis/diagnosis.controller.js';
 import type { FailoverState } from '../../modules/storage/cassandra/cassandra-admin.js';
-import { EmbeddedAdmin } from '../../modules/storage/embedded/embedded-admin.js';
-import { FIND_STORE } from '../command-line.js';
 import { NoAnswerError, formatOrigin, requestPage } from '../service-request.js';
 import { checkDiagnosis } from './diagnosis.js';
+import { checkEmbeddedStore } from './embedded.js';
 
 const UNCHECKED = 'refused clients, failed decryptions and the settings in use are not checked';
 const SEE_OUTAGE = 'after an outage, follow docs/run/backup-and-restore.md#a-lost-datacenter';
@@ -53,42 +52,49 @@ interface Readiness {
  * warning, because doctor also runs before the first start.
  */
 export async function checkService(settings: Settings): Promise<CheckResult[]> {
+  const { results, diagnosis } = await askService(settings);
+  if (settings.storage === 'embedded') results.push(...(await checkEmbeddedStore(settings, diagnosis)));
+  return results;
+}
+
+async function askService(settings: Settings): Promise<{ results: CheckResult[]; diagnosis?: Diagnosis }> {
   const { management, tls } = settings;
   // The process would count and log the request as that of a refused client.
   if (!management && (isAuthenticationRequired(settings) || tls?.client_auth === 'required'))
-    return [notAsked('its only port needs a client identity', 'set management to add a port')];
+    return notAsked('its only port needs a client identity', 'set management to add a port');
   const socketPath = management ? undefined : settings.listen_socket;
   if (!socketPath && (management ?? settings).listen_port === 0)
-    return [notAsked('its port is unknown, because listen_port is 0')];
+    return notAsked('its port is unknown, because listen_port is 0');
   const origin = formatOrigin(tls && !management ? 'https' : 'http', management ?? settings);
   const scrape = () => requestPage(`${origin}/metrics`, { socketPath });
   try {
-    const [readiness, metrics, diagnosis] = await Promise.all([
+    const [readiness, metrics, json] = await Promise.all([
       requestPage(`${origin}/healthz/ready`, { socketPath, statuses: [200, 503] }),
       scrape(),
       requestPage(`${origin}/metrics/diagnosis`, { socketPath }),
     ]);
-    return [
+    const diagnosis = JSON.parse(json) as Diagnosis;
+    const results = [
       ...checkReadiness(JSON.parse(readiness) as Readiness),
-      ...checkEmbeddedPath(settings),
       ...checkReloads(metrics),
-      ...checkDiagnosis(JSON.parse(diagnosis) as Diagnosis, settings),
+      ...checkDiagnosis(diagnosis, settings),
       ...checkMetrics(metrics),
       ...(await checkSecondReads(metrics, scrape)),
     ];
+    return { results, diagnosis };
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (error instanceof NoAnswerError)
-      return [fail('service', `no answer at ${socketPath ?? origin}: ${message}`)];
+      return { results: [fail('service', `no answer at ${socketPath ?? origin}: ${message}`)] };
     const reason = `no answer of Kask at ${socketPath ?? origin} (${code ?? message})`;
     const fix =
       'if Kask runs, run this on its machine, with its configuration; after a change of its address or tls, restart it';
-    return [notAsked(reason, fix)];
+    return notAsked(reason, fix);
   }
 }
 
-function notAsked(reason: string, fix?: string): CheckResult {
-  return warn('service', `not asked: ${reason}, so ${UNCHECKED}`, fix);
+function notAsked(reason: string, fix?: string): { results: CheckResult[] } {
+  return { results: [warn('service', `not asked: ${reason}, so ${UNCHECKED}`, fix)] };
 }
 
 /**
@@ -101,15 +107,6 @@ function checkReadiness({ error: { service, storage } }: Readiness): CheckResult
   if (service) results.push(warn('service', `not ready: ${service.reason}`, fix));
   if (storage) results.push(fail('service', `not ready: ${storage.reason}`));
   return results.length > 0 ? results : [ok('service', 'ready')];
-}
-
-/**
- * Fails if `embedded.path` has no store although the service answers. A running service always has a store,
- * so doctor has looked in the wrong place, as when it resolves a relative path in another directory.
- */
-function checkEmbeddedPath(settings: Settings): CheckResult[] {
-  if (settings.storage !== 'embedded' || new EmbeddedAdmin(settings).hasStore) return [];
-  return [fail('service', 'uses another store, which was not checked', FIND_STORE)];
 }
 
 /** Fails for each kind of file whose present content the process has refused. */

@@ -60,7 +60,8 @@ export async function run(
     if (error instanceof UsageError) throw error;
     if (!(error instanceof StorageError))
       return reportCassandraFailure(new CassandraAdmin(settings).explain(error), terminal);
-    terminal.report(fail('storage', error.reason, 'run this command while the service is stopped'));
+    const fix = error.code === 'in_use' ? 'run this command while the service is stopped' : undefined;
+    terminal.report(fail('storage', error.reason, fix));
     return ExitCode.unavailable;
   });
 }

@@ -123,8 +123,8 @@ export function listTables(settings: Settings): string[] {
  * Returns the limit for the TTLs that clients ask for, in seconds. Without `max_ttl`, it is the time for
  * which the table remembers a delete, but at least `default_ttl`.
  *
- * @param graceSeconds `gc_grace_seconds` of the table; undefined for the embedded store or a recommended
- * table
+ * @param graceSeconds `gc_grace_seconds` of the table; undefined for a recommended table, and Infinity for
+ * the embedded store
  */
 export function maxTtl(
   { max_ttl, default_ttl }: Pick<NamespaceConfig, 'max_ttl' | 'default_ttl'>,

@@ -1,7 +1,7 @@
 import { accessSync, constants, statfsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { isEveryAddress, isLoopback, normalizeIdentity, parseHostAndPort } from '../addresses.js';
-import { errorCode, findNearestExisting, processLimit, readText, FileReadFailure } from '../files/files.js';
+import { errorCode, findNearestExisting, readText, FileReadFailure } from '../files/files.js';
 import { type ValidationReport, quote } from './validation-report.js';
 import { type KeyFile, readEncryptionKeys, readLogSecret } from '../files/key-files.js';
 import { checkNamespaces } from '../namespaces/namespace-checks.js';
@@ -34,7 +34,6 @@ export function checkSettings(
   if (!readsFiles) return;
   checkKeyFiles(settings, report);
   checkEmbeddedDirectory(settings, report);
-  checkAddressSpace(settings, report);
   checkOpenApi(settings, report);
   checkTlsFiles(settings, report);
 }
@@ -141,16 +140,6 @@ function checkEmbeddedDirectory({ storage, embedded: { path } }: Settings, repor
   const reason = storage === 'embedded' && path ? whyUnwritable(resolve(path)) : undefined;
   const expected = 'the path of a directory on a local disk that this process can write to or create';
   if (reason) report.fault('embedded.path', `is ${quote(path)}, which ${reason}`, expected);
-}
-
-/**
- * Requires 128 GiB of address space for the embedded store, because LMDB crashes the process if it cannot map
- * its file. The map takes 64 GiB, and Node.js reserves tens of GiB itself.
- */
-function checkAddressSpace({ storage }: Settings, report: ValidationReport): void {
-  if (storage !== 'embedded' || (processLimit('address space') ?? Infinity) >= 128 * 1024 ** 3) return;
-  const found = 'is embedded, but the address space of the process is limited';
-  report.fault('storage', found, 'ulimit -v (LimitAS in systemd) of at least 128 GiB, or unlimited');
 }
 
 function whyUnwritable(directory: string): string | undefined {

@@ -1,9 +1,6 @@
 import { ProblemException } from '../../http/problems/problem.exception.js';
 
-/**
- * The longest session key, in bytes of UTF-8. It is below the limits of both stores: 65,535 bytes in
- * Cassandra, and 1,978 in LMDB.
- */
+/** The longest session key, in bytes of UTF-8. Cassandra would take 65,535. */
 const MAX_KEY_BYTES = 1024;
 
 const QUERY = new ProblemException('bad_request', 'A query string is not allowed here');

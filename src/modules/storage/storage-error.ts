@@ -4,7 +4,8 @@
  */
 export type StorageErrorKind = 'unavailable' | 'timeout' | 'too_large';
 /** Identifies the failures that a caller treats differently from others of their kind. */
-export type StorageErrorCode = 'connection_lost' | 'read_failure' | 'rejected';
+export type StorageErrorCode =
+  'connection_lost' | 'read_failure' | 'rejected' | 'in_use' | 'damaged' | 'not_migrated';
 
 interface StorageErrorOptions extends ErrorOptions {
   isTimeoutOrOverload?: boolean;

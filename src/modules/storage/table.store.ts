@@ -1,3 +1,5 @@
+import type { CheckResult } from '../../config/check-result.js';
+import type { Settings } from '../../config/settings.js';
 import type { Session } from './session.store.js';
 
 /** Injection token of the TableStore that the setting `storage` selects. */
@@ -33,6 +35,12 @@ export interface KeyFindings {
   readonly faultWithoutPrevious?: string;
 }
 
+/** What `kask doctor` reports about a store in a file. */
+export interface StoreFindings {
+  readonly file: CheckResult;
+  readonly keys: readonly KeyFindings[];
+}
+
 /**
  * Reads and writes what concerns a whole table instead of one session. A table is named as `keyspace.table`.
  * Every method rejects with a StorageError if the store fails, and settles within the time limit of a
@@ -56,10 +64,13 @@ export abstract class TableStore {
 
   /**
    * Returns for how many seconds the table remembers a delete. A session with a longer TTL could come back
-   * after its logout. Undefined means that a deleted session never comes back.
+   * after its logout. Infinity means that a deleted session never comes back.
    */
-  abstract readGraceSeconds(table: string): Promise<number | undefined>;
+  abstract readGraceSeconds(table: string): Promise<number>;
 
   /** Returns the longest TTL that the store accepts now, in seconds. */
   abstract longestTtlSeconds(): number;
+
+  /** Only for a store that no other process can open. Compares it with the key files of these settings. */
+  inspect?(settings: Settings): Promise<StoreFindings>;
 }

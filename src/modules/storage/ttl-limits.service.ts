@@ -12,7 +12,7 @@ const REFRESH_MS = 10_000;
 @Injectable()
 export class TtlLimitsService implements OnApplicationShutdown {
   /** By table. A table gets an entry when the first TTL depends on it. */
-  private readonly graceSeconds = new Map<string, Promise<number | undefined>>();
+  private readonly graceSeconds = new Map<string, Promise<number>>();
   private readonly timer = setInterval(() => this.refresh(), REFRESH_MS).unref();
 
   constructor(private readonly tables: TableStore) {}
@@ -36,7 +36,7 @@ export class TtlLimitsService implements OnApplicationShutdown {
     return Math.min(wantedSeconds, ...limits, this.tables.longestTtlSeconds());
   }
 
-  private graceOf(table: string): Promise<number | undefined> {
+  private graceOf(table: string): Promise<number> {
     let seconds = this.graceSeconds.get(table);
     if (!seconds) {
       this.graceSeconds.set(table, (seconds = this.tables.readGraceSeconds(table)));

@@ -9,6 +9,7 @@ import {
 import { isAuthenticationRequired, Settings } from '../../../config/settings.js';
 import { ServedOn } from '../../../http/routes/served-on.decorator.js';
 import { Requires } from '../../access/access.decorators.js';
+import { type StoreFindings, TableStore } from '../../storage/table.store.js';
 import { type RecentFailures, RecentFailuresService } from './recent-failures.service.js';
 
 export interface Diagnosis {
@@ -21,6 +22,8 @@ export interface Diagnosis {
     would_open: boolean;
     fingerprints: SettingsTree;
   };
+  /** Only for the embedded store, whose file this process has locked. */
+  store?: StoreFindings;
 }
 
 /**
@@ -33,25 +36,28 @@ export class DiagnosisController {
     private readonly failures: RecentFailuresService,
     private readonly source: SettingsSource,
     private readonly settings: Settings,
+    private readonly tables: TableStore,
   ) {}
 
   @Get()
   @ServedOn('management-or-main')
   @Requires('metrics')
   async show(): Promise<Diagnosis> {
-    return { failures: await this.failures.summarize(), configuration: this.compareConfiguration() };
+    // The process reads its file itself, because doctor may have other variables or another directory.
+    const inFile = this.readFile();
+    return {
+      failures: await this.failures.summarize(),
+      configuration: inFile && this.compareConfiguration(inFile),
+      store: await this.tables.inspect?.(inFile ?? this.settings),
+    };
   }
 
-  /** The process compares its file itself, because doctor may have other variables or another directory. */
-  private compareConfiguration(): Diagnosis['configuration'] {
-    const inFile = this.readFile();
-    return (
-      inFile && {
-        needs_restart: findChangesForRestart(this.settings, inFile),
-        would_open: isAuthenticationRequired(this.settings) && !isAuthenticationRequired(inFile),
-        fingerprints: fingerprintSettings(inFile),
-      }
-    );
+  private compareConfiguration(inFile: Settings): Diagnosis['configuration'] {
+    return {
+      needs_restart: findChangesForRestart(this.settings, inFile),
+      would_open: isAuthenticationRequired(this.settings) && !isAuthenticationRequired(inFile),
+      fingerprints: fingerprintSettings(inFile),
+    };
   }
 
   private readFile(): Settings | undefined {

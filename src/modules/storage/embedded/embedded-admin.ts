@@ -1,66 +1,55 @@
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import path from 'node:path';
-import type { CheckResult } from '../../../config/check-result.js';
-import { listTables } from '../../../config/namespaces/namespaces.js';
 import type { Settings } from '../../../config/settings.js';
-import { inspectKeys } from '../encryption/key-inspection.js';
-import type { KeyFindings, TableReader } from '../table.store.js';
-import { EmbeddedTables } from './embedded-tables.js';
-import { openRoot, openSessions, rowKey } from './environment.js';
-import { checkRows, dataFileBytes, findOpeningFault } from './file-check.js';
-import { dataFile } from './paths.js';
-import { keyRecordRow, sampleTable } from './table-rows.js';
-import { readEntry } from './value-parts.js';
+import type { StoreFindings } from '../table.store.js';
+import { Database, DATABASE_FILE } from './database.js';
+import { inspectStore } from './inspection.js';
+import { LMDB_FILE } from './migration.js';
+import { keyRecordRow, statements } from './statements.js';
+import { WriteQueue } from './write-queue.js';
 
-/** The size of a large session. A disk without room for it counts as full, although smaller ones may fit. */
-const ROOM_BYTES = 1024 * 1024;
+/** A commit has to fit into the room for deletes. */
+const EMPTY_SOME = `DELETE FROM entries WHERE rowid IN
+  (SELECT rowid FROM entries WHERE table_name = ? LIMIT 200) RETURNING 1`;
 
-/** Everything that commands do with the embedded store. They import no other file of this folder. */
+/**
+ * Everything that commands do with the embedded store. They import no other file of this folder. The methods
+ * reject with a StorageError, whose code is `in_use` while the service runs.
+ */
 export class EmbeddedAdmin {
   readonly directory: string;
   readonly file: string;
 
   constructor(private readonly settings: Settings) {
     this.directory = path.resolve(settings.embedded.path);
-    this.file = dataFile(this.directory);
+    this.file = path.join(this.directory, DATABASE_FILE);
   }
 
+  /** Whether there is a store, of the present format or one that the next start migrates. */
   get hasStore(): boolean {
-    return dataFileBytes(this.directory) > 0;
+    const bytes = statSync(this.file, { throwIfNoEntry: false })?.size ?? 0;
+    return bytes > 0 || existsSync(path.join(this.directory, LMDB_FILE));
   }
 
-  /**
-   * Returns whether the file can be read and has room to grow, or undefined if there is no store. Blocks the
-   * event loop until the check has ended.
-   */
-  checkFile(): CheckResult | undefined {
-    const fault = existsSync(this.directory) ? findOpeningFault(this.directory) : undefined;
-    return fault ?? (this.hasStore ? checkRows(this.directory, ROOM_BYTES) : undefined);
+  /** Reads the whole file, which blocks the event loop. */
+  async inspect(): Promise<StoreFindings> {
+    using database = await Database.open(this.directory);
+    database.verify();
+    return await inspectStore(database, this.settings);
   }
 
-  /** Compares the key files with each table. The service may run. A damaged file crashes the caller. */
-  async inspectKeys(): Promise<KeyFindings[]> {
-    const { settings, directory } = this;
-    const root = openRoot(directory, { readOnly: true });
-    try {
-      const environment = { directory, root, sessions: openSessions(root) };
-      const reader: TableReader = {
-        readKeyRecord: (table) => Promise.resolve(readEntry(environment, rowKey(keyRecordRow(table)))),
-        sampleRows: (table, visit) => Promise.resolve(sampleTable(environment, table, visit)),
-      };
-      return await Promise.all(listTables(settings).map((table) => inspectKeys(settings, table, reader)));
-    } finally {
-      await root.close();
-    }
-  }
-
-  /** Opens or creates the store while `use` runs. Rejects with a StorageError if a process uses it. */
-  async withTables<T>(use: (tables: EmbeddedTables) => Promise<T>): Promise<T> {
-    const tables = new EmbeddedTables(this.directory);
-    try {
-      return await use(tables);
-    } finally {
-      await tables.close();
-    }
+  /** Opens the store while `use` runs. */
+  async withTables<T>(
+    use: (tables: { describe(table: string): string; empty(table: string): Promise<void> }) => Promise<T>,
+  ): Promise<T> {
+    const database = await Database.open(this.directory);
+    const writes = new WriteQueue(database);
+    return use({
+      describe: (table) => `${database.count(table).toLocaleString('en')} sessions in ${this.directory}`,
+      async empty(table) {
+        while (await writes.write({ statements: [[EMPTY_SOME, table]] }));
+        await writes.write({ statements: [statements.delete(keyRecordRow(table))] });
+      },
+    }).finally(() => writes.close());
   }
 }

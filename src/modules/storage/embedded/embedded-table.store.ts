@@ -1,21 +1,24 @@
 import { Injectable } from '@nestjs/common';
+import type { Settings } from '../../../config/settings.js';
 import { RequestContextService } from '../request-context.service.js';
 import type { Session } from '../session.store.js';
-import { type StoredRecord, type StoredRow, TableStore } from '../table.store.js';
+import { type StoredRow, type StoreFindings, TableStore } from '../table.store.js';
+import { Database } from './database.js';
 import { EmbeddedSessionStore } from './embedded-session.store.js';
-import { keyRecordRow } from './table-rows.js';
+import { inspectStore, tableReaderOf } from './inspection.js';
+import { keyRecordRow } from './statements.js';
 
-/** Keeps the key record of each table in the file of the embedded store. */
 @Injectable()
 export class EmbeddedTableStore extends TableStore {
   constructor(
+    private readonly database: Database,
     private readonly store: EmbeddedSessionStore,
     private readonly contexts: RequestContextService,
   ) {
     super();
   }
 
-  readKeyRecord(table: string): Promise<StoredRecord | undefined> {
+  readKeyRecord(table: string): Promise<Session | undefined> {
     return this.store.get(keyRecordRow(table));
   }
 
@@ -23,17 +26,20 @@ export class EmbeddedTableStore extends TableStore {
     return this.store.set(keyRecordRow(table), value, { ...this.contexts.create(), ttlSeconds });
   }
 
-  // eslint-disable-next-line @typescript-eslint/require-await -- an exception has to become a rejection
-  async sampleRows(table: string, visit: (row: StoredRow) => void): Promise<void> {
-    this.store.sampleRows(table, visit);
+  sampleRows(table: string, visit: (row: StoredRow) => void): Promise<void> {
+    return tableReaderOf(this.database).sampleRows(table, visit);
   }
 
   /** There are no replicas that could miss a delete. */
-  readGraceSeconds(): Promise<undefined> {
-    return Promise.resolve(undefined);
+  readGraceSeconds(): Promise<number> {
+    return Promise.resolve(Infinity);
   }
 
   longestTtlSeconds(): number {
-    return Infinity;
+    return 20 * 365 * 86_400; // The largest `max_ttl`.
+  }
+
+  override inspect(settings: Settings): Promise<StoreFindings> {
+    return inspectStore(this.database, settings);
   }
 }

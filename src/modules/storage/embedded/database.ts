@@ -1,0 +1,144 @@
+import { chmodSync, existsSync, mkdirSync, statfsSync, statSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { DatabaseSync, type StatementSync } from 'node:sqlite';
+import { pathToFileURL } from 'node:url';
+import type { Row, Session } from '../session.store.js';
+import { StorageError } from '../storage-error.js';
+import { LMDB_FILE, migrate } from './migration.js';
+import { DAMAGE_ERROR, toStorageError } from './sqlite-errors.js';
+import { checksum, type Entry, SCHEMA, type Statement, statements } from './statements.js';
+
+export const DATABASE_FILE = 'sessions.db';
+/** The `user_version` of the file. It is 0 until the file is complete. */
+const FORMAT = 7;
+/** The types of `statfs` for NFS, SMB (three), Ceph and AFS (two), whose locks SQLite cannot rely on. */
+const NETWORK_FILE_SYSTEMS = [0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400, 0x5346414f, 0x6b414653];
+const NOT_MIGRATED = new StorageError(
+  'unavailable',
+  'the embedded store has an older format, which the next start of the service migrates',
+  { code: 'not_migrated' },
+);
+
+/**
+ * The locked SQLite file, and the connection that reads it. A read takes microseconds and never waits for a
+ * commit, so it runs on the main thread.
+ *
+ * Never open the file in another way in this process: closing any descriptor of it releases the lock.
+ */
+export class Database {
+  readonly file: string;
+  /** The VFS `unix-excl` locks the file for this process, and maps none of it into memory. */
+  readonly uri: string;
+  /** Whether a read or a write has met a damaged row. */
+  isDamaged = false;
+  private readonly connection: DatabaseSync;
+  private readonly prepared = new Map<string, StatementSync>();
+
+  /**
+   * Opens or creates the store. Rejects with a StorageError that has a one-line reason.
+   *
+   * @param onMigration without it, an older format is refused instead of migrated
+   */
+  static async open(directory: string, onMigration?: () => void): Promise<Database> {
+    let database: Database | undefined;
+    try {
+      mkdirSync(directory, { recursive: true, mode: 0o700 });
+      if (NETWORK_FILE_SYSTEMS.includes(statfsSync(directory).type))
+        throw new Error('it is on a network file system: set embedded.path to a local disk');
+      // A command must not create the file, which would belong to the command's user.
+      if (!onMigration && !existsSync(path.join(directory, DATABASE_FILE))) throw NOT_MIGRATED;
+      database = new Database(directory);
+      await database.initialize(onMigration);
+      return database;
+    } catch (cause) {
+      database?.[Symbol.dispose]();
+      throw toStorageError(`in ${directory} cannot be opened`, cause);
+    }
+  }
+
+  private constructor(readonly directory: string) {
+    this.file = path.join(directory, DATABASE_FILE);
+    makePrivate(this.file);
+    this.uri = `${pathToFileURL(this.file).href}?vfs=unix-excl`;
+    this.connection = new DatabaseSync(this.uri);
+  }
+
+  /** Returns the rows of a statement, one at a time. Throws a StorageError. */
+  *rows<T>([sql, ...parameters]: Statement): Generator<T, undefined> {
+    try {
+      const statement = this.prepared.getOrInsertComputed(sql, () => this.connection.prepare(sql));
+      yield* statement.iterate(...parameters) as Iterable<T>;
+    } catch (cause) {
+      throw this.explain('cannot read', cause);
+    }
+  }
+
+  first<T>(statement: Statement): T | undefined {
+    const [row] = this.rows<T>(statement);
+    return row;
+  }
+
+  /** Returns undefined if the row is absent or expired. */
+  read(row: Row): Session | undefined {
+    const entry = this.first<Entry>(statements.get(row));
+    return entry && this.toSession(entry, row.key);
+  }
+
+  /** Counts the rows of one table or of all, including expired ones. */
+  count(table?: string): number {
+    const all = 'SELECT count(*) AS n FROM entries';
+    return this.first<{ n: number }>(table === undefined ? [all] : [`${all} WHERE table_name = ?`, table])!.n;
+  }
+
+  /** Reads the whole file. Throws a StorageError if it is damaged. */
+  verify(): void {
+    if (this.first<{ integrity_check: string }>(['PRAGMA integrity_check(1)'])?.integrity_check !== 'ok')
+      throw this.explain('cannot read', DAMAGE_ERROR);
+    for (const entry of this.rows<Entry>(['SELECT * FROM entries'])) this.toSession(entry, entry.key);
+  }
+
+  /** Throws a StorageError if the entry is not what was written under this key. */
+  toSession({ value, expires_at, checksum: written }: Entry, key: string): Session {
+    if (checksum(key, value) !== written) throw this.explain('cannot read', DAMAGE_ERROR);
+    const ttlSeconds = expires_at === Infinity ? 0 : Math.max(Math.ceil((expires_at - Date.now()) / 1000), 1);
+    return { value: Buffer.from(value.buffer, value.byteOffset, value.length), ttlSeconds };
+  }
+
+  explain(failure: 'cannot read' | 'cannot write', cause: unknown): StorageError {
+    const error = toStorageError(failure, cause);
+    this.isDamaged ||= error.code === 'damaged';
+    return error;
+  }
+
+  [Symbol.dispose](): void {
+    if (this.connection.isOpen) this.connection.close();
+  }
+
+  private async initialize(onMigration: (() => void) | undefined): Promise<void> {
+    const { connection, directory } = this;
+    connection.exec('PRAGMA synchronous = EXTRA; PRAGMA temp_store = MEMORY');
+    const format = connection.prepare('PRAGMA user_version').get()?.user_version as number;
+    if (format !== 0 && format !== FORMAT) throw new Error(`it has format ${format}, and not ${FORMAT}`);
+    if (existsSync(path.join(directory, LMDB_FILE))) {
+      if (format !== 0) throw new Error(`it has ${DATABASE_FILE} and ${LMDB_FILE}: remove the outdated one`);
+      if (!onMigration) throw NOT_MIGRATED;
+      onMigration();
+      await migrate(directory, connection);
+    }
+    if (format === 0) connection.exec(`${SCHEMA} PRAGMA user_version = ${FORMAT}`);
+    // The read opens the write-ahead log.
+    connection.exec('PRAGMA journal_mode = WAL; SELECT 1 FROM entries LIMIT 0');
+  }
+}
+
+/** Creates the file if it is missing. SQLite gives a new write-ahead log the mode of the file. */
+function makePrivate(file: string): void {
+  if (!existsSync(file)) writeFileSync(file, '', { flag: 'a', mode: 0o600 });
+  for (const each of [file, `${file}-wal`].filter((name) => existsSync(name)))
+    try {
+      chmodSync(each, 0o600);
+    } catch (cause) {
+      // Only the owner can change the mode. Kubernetes shares a volume with a group.
+      if (statSync(each).mode & 0o004) throw new Error(`every user can read ${each}`, { cause });
+    }
+}

@@ -1,0 +1,62 @@
+import { hash } from 'node:crypto';
+import type { SQLInputValue } from 'node:sqlite';
+import { crc32 } from 'node:zlib';
+import type { Row } from '../session.store.js';
+
+/** SQL, and the values of its parameters. */
+export type Statement = readonly [sql: string, ...parameters: SQLInputValue[]];
+
+/** A row of `entries`. `expires_at` is in milliseconds since the epoch, or Infinity. */
+export type Entry = { key: string; value: Uint8Array; expires_at: number; checksum: number };
+
+/** `table_name` is the table that the settings name, so a new namespace needs no new schema. */
+export const SCHEMA = `
+  CREATE TABLE IF NOT EXISTS entries (table_name TEXT NOT NULL, key TEXT NOT NULL,
+    expires_at INTEGER NOT NULL, checksum INTEGER NOT NULL, value BLOB NOT NULL, UNIQUE (table_name, key));
+  CREATE INDEX IF NOT EXISTS entries_by_expiry ON entries (expires_at);`;
+
+/** The table of key records and closed keys. No configured table can have this name. */
+export const OWN_TABLE = '';
+const LIVE_ROW = 'table_name = ? AND key = ? AND expires_at > ?';
+export const PUT = `INSERT INTO entries VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE
+  SET expires_at = excluded.expires_at, checksum = excluded.checksum, value = excluded.value`;
+
+export const statements = {
+  get: ({ table, key }: Row) => [`SELECT * FROM entries WHERE ${LIVE_ROW}`, table, key, Date.now()],
+  exists: ({ table, key }: Row) => [`SELECT 1 FROM entries WHERE ${LIVE_ROW}`, table, key, Date.now()],
+  /** Returns a row if the session is absent, or has another value. */
+  differs: ({ table, key }: Row, value: Buffer) => [
+    `SELECT 1 WHERE NOT EXISTS (SELECT 1 FROM entries WHERE ${LIVE_ROW} AND value = ?)`,
+    ...[table, key, Date.now(), value],
+  ],
+  // The value is copied, because a message to a thread would contain the whole pool behind a Buffer.
+  put: ({ table, key }: Row, value: Uint8Array, expiresAt: number) => [
+    PUT,
+    ...[table, key, expiresAt, checksum(key, value), new Uint8Array(value)],
+  ],
+  renew: ({ table, key }: Row, expiresAt: number) => [
+    `UPDATE entries SET expires_at = ? WHERE ${LIVE_ROW} RETURNING *`,
+    ...[expiresAt, table, key, Date.now()],
+  ],
+  delete: ({ table, key }: Row) => ['DELETE FROM entries WHERE table_name = ? AND key = ?', table, key],
+} satisfies Record<string, (...args: never[]) => Statement>;
+
+/** Returns the row that marks a row as closed. It is small however long the session's key is. */
+export function closedRow({ table, key }: Row): Row {
+  return { table: OWN_TABLE, key: hash('sha256', `${table}\0${key}`, 'base64url').slice(0, 22) };
+}
+
+/** Returns the row with the key record of a table. No closed key has a space. */
+export function keyRecordRow(table: string): Row {
+  return { table: OWN_TABLE, key: `keys of ${table}` };
+}
+
+/** A TTL of 0 means no expiry. */
+export function expiryOf(ttlSeconds: number): number {
+  return ttlSeconds === 0 ? Infinity : Date.now() + ttlSeconds * 1000;
+}
+
+/** SQLite has no checksums. Without this one, a damaged file could give a user another user's session. */
+export function checksum(key: string, value: Uint8Array): number {
+  return crc32(value, crc32(key));
+}
