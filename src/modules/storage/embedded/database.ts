@@ -3,7 +3,8 @@ import path from 'node:path';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import type { Row, Session } from '../session.store.js';
-import { StorageError } from '../storage-error.js';
+import type { StorageError } from '../storage-error.js';
+import { measureSpace, removeReserve } from './disk-space.js';
 import { LMDB_FILE, migrate } from './migration.js';
 import { DAMAGE_ERROR, toStorageError } from './sqlite-errors.js';
 import { checksum, type Entry, SCHEMA, type Statement, statements } from './statements.js';
@@ -13,17 +14,12 @@ export const DATABASE_FILE = 'sessions.db';
 const FORMAT = 7;
 /** The types of `statfs` for NFS, SMB (three), Ceph and AFS (two), whose locks SQLite cannot rely on. */
 const NETWORK_FILE_SYSTEMS = [0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x00c36400, 0x5346414f, 0x6b414653];
-const NOT_MIGRATED = new StorageError(
-  'unavailable',
-  'the embedded store has an older format, which the next start of the service migrates',
-  { code: 'not_migrated' },
-);
+const PAGES = `SELECT page_count * page_size AS total, freelist_count * page_size AS free
+  FROM pragma_page_count, pragma_freelist_count, pragma_page_size`;
 
 /**
  * The locked SQLite file, and the connection that reads it. A read takes microseconds and never waits for a
- * commit, so it runs on the main thread.
- *
- * Never open the file in another way in this process: closing any descriptor of it releases the lock.
+ * commit, so it runs on the main thread. Closing any other descriptor of the file would release the lock.
  */
 export class Database {
   readonly file: string;
@@ -34,20 +30,17 @@ export class Database {
   private readonly connection: DatabaseSync;
   private readonly prepared = new Map<string, StatementSync>();
 
-  /**
-   * Opens or creates the store. Rejects with a StorageError that has a one-line reason.
-   *
-   * @param onMigration without it, an older format is refused instead of migrated
-   */
+  /** Opens, creates or migrates the store. Rejects with a StorageError that has a one-line reason. */
   static async open(directory: string, onMigration?: () => void): Promise<Database> {
     let database: Database | undefined;
     try {
       mkdirSync(directory, { recursive: true, mode: 0o700 });
-      if (NETWORK_FILE_SYSTEMS.includes(statfsSync(directory).type))
+      const { type, bavail } = statfsSync(directory);
+      if (NETWORK_FILE_SYSTEMS.includes(type))
         throw new Error('it is on a network file system: set embedded.path to a local disk');
-      // A command must not create the file, which would belong to the command's user.
-      if (!onMigration && !existsSync(path.join(directory, DATABASE_FILE))) throw NOT_MIGRATED;
       database = new Database(directory);
+      // Even a read needs a write-ahead log, which a full disk may refuse to create.
+      if (bavail < 256 && !existsSync(`${database.file}-wal`)) await removeReserve(directory);
       await database.initialize(onMigration);
       return database;
     } catch (cause) {
@@ -78,7 +71,6 @@ export class Database {
     return row;
   }
 
-  /** Returns undefined if the row is absent or expired. */
   read(row: Row): Session | undefined {
     const entry = this.first<Entry>(statements.get(row));
     return entry && this.toSession(entry, row.key);
@@ -90,11 +82,8 @@ export class Database {
     return this.first<{ n: number }>(table === undefined ? [all] : [`${all} WHERE table_name = ?`, table])!.n;
   }
 
-  /** Reads the whole file. Throws a StorageError if it is damaged. */
-  verify(): void {
-    if (this.first<{ integrity_check: string }>(['PRAGMA integrity_check(1)'])?.integrity_check !== 'ok')
-      throw this.explain('cannot read', DAMAGE_ERROR);
-    for (const entry of this.rows<Entry>(['SELECT * FROM entries'])) this.toSession(entry, entry.key);
+  measureSpace(): { roomBytes: number; gapBytes: number } {
+    return measureSpace(this.file, this.first([PAGES])!);
   }
 
   /** Throws a StorageError if the entry is not what was written under this key. */
@@ -121,8 +110,7 @@ export class Database {
     if (format !== 0 && format !== FORMAT) throw new Error(`it has format ${format}, and not ${FORMAT}`);
     if (existsSync(path.join(directory, LMDB_FILE))) {
       if (format !== 0) throw new Error(`it has ${DATABASE_FILE} and ${LMDB_FILE}: remove the outdated one`);
-      if (!onMigration) throw NOT_MIGRATED;
-      onMigration();
+      onMigration?.();
       await migrate(directory, connection);
     }
     if (format === 0) connection.exec(`${SCHEMA} PRAGMA user_version = ${FORMAT}`);

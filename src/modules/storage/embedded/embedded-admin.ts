@@ -1,21 +1,21 @@
-import { existsSync, statSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import type { Settings } from '../../../config/settings.js';
+import { StorageError } from '../storage-error.js';
 import type { StoreFindings } from '../table.store.js';
 import { Database, DATABASE_FILE } from './database.js';
 import { inspectStore } from './inspection.js';
 import { LMDB_FILE } from './migration.js';
-import { keyRecordRow, statements } from './statements.js';
+import { type Entry, keyRecordRow, statements } from './statements.js';
 import { WriteQueue } from './write-queue.js';
 
 /** A commit has to fit into the room for deletes. */
 const EMPTY_SOME = `DELETE FROM entries WHERE rowid IN
   (SELECT rowid FROM entries WHERE table_name = ? LIMIT 200) RETURNING 1`;
+const CHECK = 'PRAGMA integrity_check(1)';
+type Tables = { describe(table: string): string; empty(table: string): Promise<void> };
 
-/**
- * Everything that commands do with the embedded store. They import no other file of this folder. The methods
- * reject with a StorageError, whose code is `in_use` while the service runs.
- */
+/** Everything that commands do with the embedded store. They import no other file of this folder. */
 export class EmbeddedAdmin {
   readonly directory: string;
   readonly file: string;
@@ -25,24 +25,21 @@ export class EmbeddedAdmin {
     this.file = path.join(this.directory, DATABASE_FILE);
   }
 
-  /** Whether there is a store, of the present format or one that the next start migrates. */
   get hasStore(): boolean {
-    const bytes = statSync(this.file, { throwIfNoEntry: false })?.size ?? 0;
-    return bytes > 0 || existsSync(path.join(this.directory, LMDB_FILE));
+    return existsSync(this.file) || existsSync(path.join(this.directory, LMDB_FILE));
   }
 
   /** Reads the whole file, which blocks the event loop. */
   async inspect(): Promise<StoreFindings> {
-    using database = await Database.open(this.directory);
-    database.verify();
+    using database = await this.open();
+    database.isDamaged = database.first<{ integrity_check: string }>([CHECK])?.integrity_check !== 'ok';
+    for (const entry of database.rows<Entry>(['SELECT * FROM entries'])) database.toSession(entry, entry.key);
     return await inspectStore(database, this.settings);
   }
 
   /** Opens the store while `use` runs. */
-  async withTables<T>(
-    use: (tables: { describe(table: string): string; empty(table: string): Promise<void> }) => Promise<T>,
-  ): Promise<T> {
-    const database = await Database.open(this.directory);
+  async withTables<T>(use: (tables: Tables) => Promise<T>): Promise<T> {
+    const database = await this.open();
     const writes = new WriteQueue(database);
     return use({
       describe: (table) => `${database.count(table).toLocaleString('en')} sessions in ${this.directory}`,
@@ -51,5 +48,12 @@ export class EmbeddedAdmin {
         await writes.write({ statements: [statements.delete(keyRecordRow(table))] });
       },
     }).finally(() => writes.close());
+  }
+
+  /** Never migrates, because the new file would belong to the user of the command. */
+  private async open(): Promise<Database> {
+    if (!existsSync(path.join(this.directory, LMDB_FILE))) return Database.open(this.directory);
+    const reason = `the embedded store has a ${LMDB_FILE}, which only the start of the service migrates`;
+    throw new StorageError('unavailable', reason, { code: 'not_migrated' });
   }
 }

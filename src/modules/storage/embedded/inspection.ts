@@ -5,7 +5,6 @@ import { ROW_PREFIX } from '../encryption/encrypted-row.js';
 import { inspectKeys } from '../encryption/key-inspection.js';
 import type { StoreFindings, TableReader } from '../table.store.js';
 import type { Database } from './database.js';
-import { DiskSpace } from './disk-space.js';
 import { DAMAGED } from './sqlite-errors.js';
 import { type Entry, keyRecordRow } from './statements.js';
 
@@ -37,6 +36,6 @@ export async function inspectStore(database: Database, settings: Settings): Prom
 
 function checkFile(database: Database): CheckResult {
   if (database.isDamaged) return fail(database.file, DAMAGED);
-  if (new DiskSpace(database).measure().roomBytes >= ROOM_BYTES) return ok(database.file, 'no damage found');
+  if (database.measureSpace().roomBytes >= ROOM_BYTES) return ok(database.file, 'no damage found');
   return fail(database.file, 'cannot grow, because the disk is full', 'free some space on the disk');
 }

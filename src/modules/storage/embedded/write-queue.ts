@@ -1,7 +1,8 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { MAX_PENDING_DELETES } from '../../../config/capacity.js';
+import type { StorageError } from '../storage-error.js';
 import type { Database } from './database.js';
-import { DiskSpace } from './disk-space.js';
+import { extendReserve, removeReserve } from './disk-space.js';
 import { NO_ROOM_ERROR } from './sqlite-errors.js';
 import { Writer } from './writer.js';
 import type { Change } from './writer.worker.js';
@@ -10,12 +11,6 @@ const MAX_CHANGES_PER_COMMIT = 1_000;
 /** The pause before failed deletes are repeated. It keeps a broken disk from occupying the process. */
 const REPEAT_PAUSE_MS = 250;
 
-export interface WriteQueueEvents {
-  /** Only a restart helps. */
-  onLost?: (reason: string) => void;
-  onDeleteLost?: (reason: string) => void;
-}
-
 /**
  * Applies changes in the order of the calls. All that have waited for a commit share the next one.
  *
@@ -23,7 +18,7 @@ export interface WriteQueueEvents {
  * within MAX_PENDING_DELETES. It keeps its place, and therefore removes no later write.
  */
 export class WriteQueue {
-  /** Whether the last commit has failed. */
+  /** Is set by each failed commit. */
   hasFailed = false;
   /** Since when the queue waits for the disk, by `performance.now()`. Undefined while it is idle. */
   busySince: number | undefined;
@@ -35,22 +30,20 @@ export class WriteQueue {
   private running = Promise.resolve();
   private isClosing = false;
   private readonly writer: Writer;
-  private readonly disk: DiskSpace;
 
   constructor(
     private readonly database: Database,
-    private readonly events: WriteQueueEvents = {},
+    private readonly events: { [event in 'onLost' | 'onDeleteLost']?: (reason: string) => void } = {},
   ) {
-    this.writer = new Writer(database, (reason) => events.onLost?.(reason));
-    this.disk = new DiskSpace(database);
+    this.writer = new Writer(database, events.onLost);
   }
 
   /** Resolves with the result of the change when it is on disk. Rejects with a StorageError. */
-  write(change: Change): Promise<unknown> {
+  write<T>(change: Change): Promise<T> {
     const caller = Promise.withResolvers<unknown>();
     this.waiting.set(change, caller);
     if (this.busySince === undefined) this.running = this.commitWaiting();
-    return caller.promise;
+    return caller.promise as Promise<T>;
   }
 
   /** Marks a change as a delete, which is kept until it is on disk. Call this before `write`. */
@@ -99,8 +92,8 @@ export class WriteQueue {
   }
 
   private async commitNext(): Promise<void> {
-    const space = this.disk.measure();
-    if (space.reserveGapBytes > 0) await this.disk.extendReserve(space.reserveGapBytes);
+    const space = this.database.measureSpace();
+    if (space.gapBytes > 0) await extendReserve(this.database.directory, space.gapBytes);
     const changes = [...this.waiting.keys().take(MAX_CHANGES_PER_COMMIT)].filter((change) => {
       const bytes = change.bytes ?? 0;
       if (bytes <= space.roomBytes) return (space.roomBytes -= bytes) >= 0;
@@ -114,27 +107,19 @@ export class WriteQueue {
   /** Lets a damaged row or a large write fail alone. Rejects if a delete fails, and has to be repeated. */
   private async commitEach(changes: Change[]): Promise<void> {
     await this.writer.checkpoint(); // The next commit then reuses the space of the write-ahead log.
-    for (const change of changes.values().filter((each) => this.waiting.has(each))) {
-      try {
+    for (const change of changes.values().filter((each) => this.waiting.has(each)))
+      await this.commit([change]).catch(async (error: StorageError) => {
+        if (error.code === 'damaged' || change.bytes !== undefined) return this.settle(change, error);
+        await removeReserve(this.database.directory);
+        await this.writer.checkpoint();
         await this.commit([change]);
-      } catch (cause) {
-        const error = this.database.explain('cannot write', cause);
-        if (error.code === 'damaged' || change.bytes !== undefined) this.settle(change, error);
-        else await this.commitWithReserve(change);
-      }
-    }
-  }
-
-  private async commitWithReserve(change: Change): Promise<void> {
-    await this.disk.removeReserve();
-    await this.writer.checkpoint();
-    await this.commit([change]);
+      });
   }
 
   private async commit(changes: Change[]): Promise<void> {
-    const results = await this.writer.commit(changes).catch((error: unknown) => {
+    const results = await this.writer.commit(changes).catch((cause: unknown) => {
       this.hasFailed = true;
-      throw error;
+      throw this.database.explain('cannot write', cause);
     });
     for (const [i, change] of changes.entries()) {
       this.waiting.get(change)?.resolve(results[i]);

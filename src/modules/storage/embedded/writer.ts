@@ -10,10 +10,7 @@ import type { Change, Reply, Task } from './writer.worker.js';
 const CHECKPOINT_PAGES = 1_000;
 const WORKER = new URL(`writer.worker${path.extname(import.meta.url)}`, import.meta.url);
 
-/**
- * Runs commits and checkpoints in the writing thread, one call at a time. Confirms a commit only if a restart
- * would open the files that have it.
- */
+/** Runs one commit or checkpoint at a time in a thread. Confirms a commit only if a restart would find it. */
 export class Writer {
   private readonly worker: Worker;
   private readonly file: WatchedFile;
@@ -23,7 +20,7 @@ export class Writer {
   /** @param onLost is called once if only a restart helps */
   constructor(
     private readonly database: Database,
-    private readonly onLost: (reason: string) => void,
+    private readonly onLost?: (reason: string) => void,
   ) {
     this.file = new WatchedFile(database.file);
     this.log = new WatchedFile(`${database.file}-wal`);
@@ -34,7 +31,7 @@ export class Writer {
   /** Resolves with the result of each change when all are on disk. Rejects with a StorageError. */
   async commit(changes: readonly Change[]): Promise<unknown[]> {
     await this.verifyFiles();
-    const results = changes.length > 0 ? await this.run(changes) : [];
+    const results = await this.run(changes);
     await this.verifyFiles();
     return results;
   }
@@ -74,7 +71,7 @@ export class Writer {
   }
 
   private lose(reason: string): StorageError {
-    if (!this.end) this.onLost(reason);
+    if (!this.end) this.onLost?.(reason);
     return (this.end ??= new StorageError('unavailable', `the embedded store cannot be used: ${reason}`));
   }
 }

@@ -7,7 +7,7 @@ import type { Statement } from './statements.js';
 
 /** Statements that apply together, or not at all. Its result is the first row of its last statement. */
 export interface Change {
-  statements: Statement[];
+  statements: readonly Statement[];
   /** If one of these returns a row, the change does nothing. */
   unless?: Statement[];
   /** How much the change may add to the file. Without it, the change may use the room for deletes. */
