@@ -4,9 +4,9 @@ import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import type { Row, Session } from '../session.store.js';
 import type { StorageError } from '../storage-error.js';
-import { measureSpace, removeReserve } from './disk-space.js';
+import { measureSpace, removeReserve, type Space } from './disk-space.js';
 import { LMDB_FILE, migrate } from './migration.js';
-import { DAMAGE_ERROR, toStorageError } from './sqlite-errors.js';
+import { DAMAGE_ERROR, SQLITE_CANTOPEN, type SqliteError, toStorageError } from './sqlite-errors.js';
 import { checksum, type Entry, SCHEMA, type Statement, statements } from './statements.js';
 
 export const DATABASE_FILE = 'sessions.db';
@@ -35,13 +35,15 @@ export class Database {
     let database: Database | undefined;
     try {
       mkdirSync(directory, { recursive: true, mode: 0o700 });
-      const { type, bavail } = statfsSync(directory);
-      if (NETWORK_FILE_SYSTEMS.includes(type))
+      if (NETWORK_FILE_SYSTEMS.includes(statfsSync(directory).type))
         throw new Error('it is on a network file system: set embedded.path to a local disk');
       database = new Database(directory);
-      // Even a read needs a write-ahead log, which a full disk may refuse to create.
-      if (bavail < 256 && !existsSync(`${database.file}-wal`)) await removeReserve(directory);
-      await database.initialize(onMigration);
+      const initialize = database.initialize.bind(database, onMigration);
+      await initialize().catch(async (error: SqliteError) => {
+        // Even a read needs a write-ahead log, which a full disk may refuse to create.
+        if (error.errcode !== SQLITE_CANTOPEN) throw error;
+        await removeReserve(directory).then(initialize);
+      });
       return database;
     } catch (cause) {
       database?.[Symbol.dispose]();
@@ -82,7 +84,7 @@ export class Database {
     return this.first<{ n: number }>(table === undefined ? [all] : [`${all} WHERE table_name = ?`, table])!.n;
   }
 
-  measureSpace(): { roomBytes: number; gapBytes: number } {
+  measureSpace(): Space {
     return measureSpace(this.file, this.first([PAGES])!);
   }
 
@@ -116,6 +118,8 @@ export class Database {
     if (format === 0) connection.exec(`${SCHEMA} PRAGMA user_version = ${FORMAT}`);
     // The read opens the write-ahead log.
     connection.exec('PRAGMA journal_mode = WAL; SELECT 1 FROM entries LIMIT 0');
+    // A backup may share the blocks of the reserve, whose removal would then free nothing. So it is made anew.
+    if (this.measureSpace().freeBytes > 0) await removeReserve(directory);
   }
 }
 

@@ -5,18 +5,23 @@ import { statfsSync, statSync } from 'node:fs';
 import { appendFile, open, rm } from 'node:fs/promises';
 import path from 'node:path';
 
+export interface Space {
+  /** The free space of the disk beyond the spare one. Negative if the disk is full. */
+  freeBytes: number;
+  /** How much the sessions may grow. */
+  roomBytes: number;
+  /** How much the reserve should grow. */
+  gapBytes: number;
+}
+
 const MIB = 1024 * 1024;
 /** The space that sessions leave free, and the largest reserve. Each is at most an eighth of the disk. */
 const SPARE_BYTES = 16 * MIB;
 const reserveOf = (directory: string): string => path.join(directory, 'reserve');
 const sizeOf = (file: string): number => statSync(file, { throwIfNoEntry: false })?.size ?? 0;
 
-/**
- * Returns how many bytes of sessions fit, and by how many the reserve should grow.
- *
- * @param pages the bytes of all pages of the file, and of the unused ones
- */
-export function measureSpace(file: string, pages: { total: number; free: number }) {
+/** @param pages the bytes of all pages of the file, and of the unused ones */
+export function measureSpace(file: string, pages: { total: number; free: number }): Space {
   const { blocks, bavail, frsize } = statfsSync(path.dirname(file));
   const spare = Math.min(SPARE_BYTES, Math.floor((blocks * frsize) / 8));
   // New pages are in the write-ahead log first, and need their space a second time.
@@ -24,7 +29,8 @@ export function measureSpace(file: string, pages: { total: number; free: number 
   // The reserve grows with the file, so that a small store stays small.
   const gap =
     Math.min(spare, Math.ceil((2 * pages.total) / MIB) * MIB) - sizeOf(reserveOf(path.dirname(file)));
-  return { roomBytes: Math.max(free / 2, 0) + Math.max(pages.free - MIB, 0), gapBytes: gap < free ? gap : 0 };
+  const roomBytes = Math.max(free / 2, 0) + Math.max(pages.free - MIB, 0);
+  return { freeBytes: free, roomBytes, gapBytes: gap < free ? gap : 0 };
 }
 
 /** The bytes are random, because a file system may compress zeros. A failure leaves the gap for later. */

@@ -13,6 +13,7 @@ const KNOWN: Partial<Record<number, [reason: string, code?: StorageErrorCode]>> 
   13: ['its disk is full'],
   26: [DAMAGED, 'damaged'],
 };
+export const SQLITE_CANTOPEN = 14;
 export const DAMAGE_ERROR: SqliteError = { message: 'damaged', errcode: 11 };
 export const NO_ROOM_ERROR: SqliteError = { message: 'no room', errcode: 13 };
 
