@@ -39,8 +39,6 @@ const shared = {
   transformIgnorePatterns: [`^(?!.*/(${esmPackages.join('|')})/(?!node_modules/)).*/node_modules/.*\\.js$`],
   moduleNameMapper: {
     '^(\\.{1,2}/.*)\\.js$': '$1',
-    // The service loads this ES module. In the CommonJS build, `getLastVersion` throws in all but the first suite of a process.
-    '^lmdb$': '<rootDir>/node_modules/lmdb/node-index.js',
   },
 };
 

@@ -15,7 +15,7 @@ import { eventually } from '../test/harness/poll.js';
 import { REPOSITORY } from '../test/harness/repository.js';
 import { KaskProcess } from '../test/harness/service/kask.js';
 import { writeConfig } from '../test/harness/service/service.js';
-import { EmbeddedFile, keyOf } from '../test/harness/storage/embedded-file.js';
+import { fillStore, keyOf } from '../test/harness/storage/embedded-file.js';
 import { freePorts } from '../test/harness/system/free-ports.js';
 import { temporaryDirectory } from '../test/harness/system/temporary-directory.js';
 import { cpuSeconds } from './load.js';
@@ -46,10 +46,7 @@ interface Store {
 const STORES: Record<string, () => Store | Promise<Store>> = {
   embedded() {
     const directory = temporaryDirectory();
-    async function fill(count: number) {
-      const file = new EmbeddedFile(directory);
-      await file.fill({ count, bytes: () => VALUE.length }).finally(() => file.close());
-    }
+    const fill = (count: number) => fillStore(directory, count);
     return { settings: { storage: 'embedded', embedded: { path: directory } }, commands: [], fill };
   },
   async cassandra() {

@@ -5,9 +5,10 @@ import { withTimeout } from '../modules/storage/storage-timeout.js';
 import { type CommandContext, unknownStore } from './command-line.js';
 import { checkCertificates } from './doctor/certificates.js';
 import { checkClock, checkCluster, checkCommitLog, summarizeSchema } from './doctor/cluster.js';
+import { checkEmbeddedStore } from './doctor/embedded.js';
 import { checkCassandraKeys, listKeyIds } from './doctor/keys.js';
 import { checkNodes } from './doctor/nodes.js';
-import { checkService } from './doctor/service.js';
+import { checkService, type ServiceState } from './doctor/service.js';
 import { checkSessions } from './doctor/sessions.js';
 import { checkVerification } from './doctor/verification.js';
 import { ExitCode, Terminal } from './terminal.js';
@@ -22,12 +23,17 @@ interface Check {
   name: string;
   /** The check runs only with this storage. If this is undefined, the check runs with every storage. */
   storage?: Settings['storage'];
-  run: (settings: Settings, cluster: Promise<ClusterState>) => Promise<CheckResult[]> | CheckResult[];
+  run: (
+    settings: Settings,
+    cluster: Promise<ClusterState>,
+    service: Promise<ServiceState>,
+  ) => Promise<CheckResult[]> | CheckResult[];
 }
 
 /** All checks, in the order in which their results are printed. */
 const CHECKS: readonly Check[] = [
-  { name: 'service', run: checkService },
+  { name: 'file', storage: 'embedded', run: (settings, _, service) => checkEmbeddedStore(settings, service) },
+  { name: 'service', run: async (_settings, _cluster, service) => (await service).results },
   { name: 'certificates', run: checkCertificates },
   { name: 'key files', run: listKeyIds },
   { name: 'nodes', storage: 'cassandra', run: checkNodes },
@@ -66,12 +72,13 @@ function start(settings: Settings): { name: string; results: Promise<CheckResult
     throw unknownStore('doctor', settings.storage);
   const admin = new CassandraAdmin(settings);
   const cluster = settings.storage === 'cassandra' ? admin.readState() : Promise.resolve({});
+  const service = checkService(settings);
   const checks = CHECKS.filter(({ storage }) => storage === undefined || storage === settings.storage);
   const late = `no result within ${TIMEOUT_MS / 1000} s`;
   return checks.map(({ name, run }) => ({
     name,
-    results: withTimeout(Promise.try(run, settings, cluster), TIMEOUT_MS, late).catch((error: unknown) => [
-      fail(name, admin.explain(error).reason),
-    ]),
+    results: withTimeout(Promise.try(run, settings, cluster, service), TIMEOUT_MS, late).catch(
+      (error: unknown) => [fail(name, admin.explain(error).reason)],
+    ),
   }));
 }

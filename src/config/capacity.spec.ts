@@ -5,7 +5,7 @@ import type { Settings } from './settings.js';
 
 jest.mock('./files/files.js', () => ({
   ...jest.requireActual<typeof files>('./files/files.js'),
-  processLimit: () => undefined,
+  openFilesLimit: () => undefined,
 }));
 
 it.each([

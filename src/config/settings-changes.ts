@@ -15,7 +15,6 @@ export interface SettingsTree {
 export function findChangesForRestart(inUse: Settings, changed: Settings): string[] {
   const comparable = (settings: Settings): SettingsTree => ({
     ...toTree(settings, (text, setting) => (setting?.isPath ? resolve(text) : text)),
-    embedded: toTree(settings.embedded, (text) => resolve(text)),
     authentication: String(isAuthenticationRequired(settings)),
     authorization: undefined,
   });

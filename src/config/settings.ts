@@ -85,6 +85,7 @@ export class EmbeddedSettings {
   @IsText({
     expected: 'the path of a directory, without white space around it',
     accepts: (path) => path !== '' && path === path.trim(),
+    isPath: true,
     keepsWhiteSpace: true,
   })
   path = './data';

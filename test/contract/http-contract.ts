@@ -56,6 +56,7 @@ export function describeHttpContract(
       storage: 'embedded',
       problem_instance: 'path',
       max_value_bytes: MAX_VALUE_BYTES,
+      max_ttl: 2_678_400,
     });
   });
   afterEach(() => connections.splice(0).forEach((connection) => connection.destroy()));

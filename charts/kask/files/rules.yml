@@ -403,11 +403,10 @@ groups:
           description: '{{ or $labels.pod $labels.instance }} has restarted {{ $value }} times in an hour.'
           runbook_url: docs/run/runbook.md#kaskprocessrestarts
           dashboard: *dashboard
-      # Resident memory includes files that the kernel can drop: 50 MiB of Node.js, and the whole file of an embedded store.
+      # Resident memory includes files that the kernel can drop: 50 MiB of Node.js.
       - alert: KaskMemoryNearLimit
         expr: |
           (process_resident_memory_bytes{job="kask"} - 50 * 1024 * 1024) / kask_memory_limit_bytes{job="kask"} > 0.9
-          unless kask_embedded_sessions{job="kask"}
         for: 10m
         labels: { severity: ticket }
         annotations:

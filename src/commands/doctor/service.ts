@@ -5,7 +5,6 @@ import type { Diagnosis } from '../../modules/health/diagnosis/diagnosis.control
 import type { FailoverState } from '../../modules/storage/cassandra/cassandra-admin.js';
 import { NoAnswerError, formatOrigin, requestPage } from '../service-request.js';
 import { checkDiagnosis } from './diagnosis.js';
-import { checkEmbeddedStore } from './embedded.js';
 
 const UNCHECKED = 'refused clients, failed decryptions and the settings in use are not checked';
 const SEE_OUTAGE = 'after an outage, follow docs/run/backup-and-restore.md#a-lost-datacenter';
@@ -41,6 +40,12 @@ const USUAL_FAILED_SECOND_READS = 20;
 /** Time between the two readings of the metrics that show whether second reads still fail. */
 const WATCH_MS = 2_000;
 
+export interface ServiceState {
+  results: CheckResult[];
+  /** Undefined if the process has not answered. */
+  diagnosis?: Diagnosis;
+}
+
 /** The part of `/healthz/ready` that says why a process is not ready. */
 interface Readiness {
   error: Partial<Record<'service' | 'storage', { reason: string }>>;
@@ -51,13 +56,7 @@ interface Readiness {
  * failures, settings, failover state and pending deletes. A process that does not listen is only a
  * warning, because doctor also runs before the first start.
  */
-export async function checkService(settings: Settings): Promise<CheckResult[]> {
-  const { results, diagnosis } = await askService(settings);
-  if (settings.storage === 'embedded') results.push(...(await checkEmbeddedStore(settings, diagnosis)));
-  return results;
-}
-
-async function askService(settings: Settings): Promise<{ results: CheckResult[]; diagnosis?: Diagnosis }> {
+export async function checkService(settings: Settings): Promise<ServiceState> {
   const { management, tls } = settings;
   // The process would count and log the request as that of a refused client.
   if (!management && (isAuthenticationRequired(settings) || tls?.client_auth === 'required'))
@@ -93,7 +92,7 @@ async function askService(settings: Settings): Promise<{ results: CheckResult[];
   }
 }
 
-function notAsked(reason: string, fix?: string): { results: CheckResult[] } {
+function notAsked(reason: string, fix?: string): ServiceState {
   return { results: [warn('service', `not asked: ${reason}, so ${UNCHECKED}`, fix)] };
 }
 

@@ -76,11 +76,11 @@ export function findNearestExisting(path: string): string {
   }
 }
 
-/** Returns the limit of `ulimit -n`, or that of `ulimit -v` in bytes; undefined if /proc shows none. */
-export function processLimit(resource: 'open files' | 'address space'): number | undefined {
+/** Returns the limit of `ulimit -n`, or undefined if /proc shows none. */
+export function openFilesLimit(): number | undefined {
   const limits = readText('/proc/self/limits');
   if (typeof limits !== 'string') return undefined;
-  const [, limit] = new RegExp(`^Max ${resource} +(\\d+)`, 'm').exec(limits) ?? [];
+  const [, limit] = /^Max open files +(\d+)/m.exec(limits) ?? [];
   return limit === undefined ? undefined : Number(limit);
 }
 

@@ -76,7 +76,7 @@ export function allSettings(section: SectionClass, prefix = ''): [path: string, 
 export function IsText({
   accepts = Boolean,
   ...setting
-}: TextOptions & Pick<Setting, 'convert' | 'keepsWhiteSpace'>) {
+}: TextOptions & Pick<Setting, 'convert' | 'isPath' | 'keepsWhiteSpace'>) {
   return declare(setting, IsAcceptedText(accepts));
 }
 

@@ -9,7 +9,7 @@ const DAY = 86_400;
 const OUTAGE = new StorageError('unavailable', 'not connected to Cassandra');
 
 let tables: MemoryTableStore;
-let readGrace: jest.SpyInstance<Promise<number | undefined>>;
+let readGrace: jest.SpyInstance<Promise<number>>;
 let limits: TtlLimitsService;
 
 beforeEach(() => {
@@ -28,9 +28,9 @@ async function grantDays(days: number, settings: object = {}, names = ['kask.val
   return (await limits.grant(days * DAY, namespace, names)) / DAY;
 }
 
-it.each<[string, number | undefined, object, number, number]>([
-  ['30 days in the embedded store', undefined, {}, 30, 30],
-  ['31 days at most in the embedded store', undefined, {}, 400, 31],
+it.each<[string, number, object, number, number]>([
+  ['any TTL in a store without replicas', Infinity, {}, 400, 400],
+  ['max_ttl in a store without replicas', Infinity, { max_ttl: 20 * DAY }, 400, 20],
   ['the grace period of a table at most', 10, {}, 30, 10],
   ['more than 31 days if the table allows it', 90, {}, 400, 90],
   ['less than ten days if the table requires it', 2, {}, 30, 2],
@@ -41,7 +41,7 @@ it.each<[string, number | undefined, object, number, number]>([
   ['no expiry if that is the default', 10, { default_ttl: 0 }, 0, 0],
   ['a day at least if sessions never expire by default', 0, { default_ttl: 0 }, 30, 1],
 ])('grants %s', async (_, graceDays, settings, wanted, granted) => {
-  readGrace.mockResolvedValue(graceDays && graceDays * DAY);
+  readGrace.mockResolvedValue(graceDays * DAY);
   expect(await grantDays(wanted, settings)).toBe(granted);
 });
 

@@ -33,7 +33,7 @@ async function startManaged(settings: object): Promise<void> {
 
 /** Returns doctor's warnings and failures about the process. */
 async function findings(env: NodeJS.ProcessEnv = {}): Promise<string[]> {
-  const results = await checkService(new SettingsSource(kask.configFile, env).load().settings);
+  const { results } = await checkService(new SettingsSource(kask.configFile, env).load().settings);
   return results
     .filter(({ verdict }) => verdict !== 'ok')
     .map(({ verdict, what, found, fix }) => `${verdict} ${what}: ${found} -> ${fix}`);
@@ -163,7 +163,7 @@ describe('doctor and the settings in use', () => {
     await startManaged({});
     const { settings } = new SettingsSource(kask.configFile, {}).load();
     appendFileSync(kask.configFile, '{');
-    expect(await checkService(settings)).toContainEqual(
+    expect((await checkService(settings)).results).toContainEqual(
       expect.objectContaining({ verdict: 'fail', what: 'configuration' }),
     );
   });

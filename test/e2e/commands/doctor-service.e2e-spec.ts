@@ -35,7 +35,7 @@ async function start(given: object): Promise<Application> {
 }
 
 async function report(given = settings): Promise<string[]> {
-  const results = await checkService(Object.assign(new Settings(), given));
+  const { results } = await checkService(Object.assign(new Settings(), given));
   return results.map(
     ({ verdict, what, found, fix }) => `${verdict} ${what}: ${found}${fix ? ` -> ${fix}` : ''}`,
   );
@@ -69,17 +69,6 @@ describe('doctor asks the running process', () => {
     await start({ depool_file });
     expect(await report()).toEqual([
       'warn service: not ready: depooled -> run kask pool when it should get requests again',
-    ]);
-  });
-
-  it('and fails if doctor looks for its embedded store in another directory', async () => {
-    const own = { storage: 'embedded', embedded: { path: path.join(directory, 'data') } };
-    await start(own);
-    expect(await report()).toEqual([READY]);
-    expect(await report({ ...settings, embedded: { path: path.join(directory, 'elsewhere') } })).toEqual([
-      READY,
-      expect.stringMatching(/^fail service: uses another store.* -> check embedded\.path/),
-      expect.stringMatching(/^warn configuration: .* differs in embedded\.path -> /),
     ]);
   });
 

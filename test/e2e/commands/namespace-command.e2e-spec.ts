@@ -62,7 +62,9 @@ describe('kask namespace', () => {
     await put(kask, '1', 'a session');
     const { status, output } = await run('empty', 'locks', 'other', '--yes');
     expect(status).toBe(69);
-    expect(output).toMatch(/^fail {2}storage: .* is in use by process \d+.* while the service is stopped\n$/);
+    expect(output).toMatch(
+      /^fail {2}storage: .* is in use by another process .* while the service is stopped\n$/,
+    );
     expect(String(await get(kask, '1'))).toBe('a session');
   });
 

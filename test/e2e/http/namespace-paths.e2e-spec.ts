@@ -65,9 +65,9 @@ it('the same key below two paths is two sessions', async () => {
 });
 
 describe.each([
-  { path: SESSIONS, defaultTtl: 86_400, maxTtl: 2_678_400, maxBytes: 100 },
+  { path: SESSIONS, defaultTtl: 86_400, maxTtl: 630_720_000, maxBytes: 100 },
   { path: ANONYMOUS, defaultTtl: 3_600, maxTtl: 7_200, maxBytes: 50 },
-  { path: ECHO, defaultTtl: 31_536_000, maxTtl: 31_536_000, maxBytes: 200 },
+  { path: ECHO, defaultTtl: 31_536_000, maxTtl: 630_720_000, maxBytes: 200 },
 ])('below $path', ({ path, defaultTtl, maxTtl, maxBytes }) => {
   it('sessions have the default TTL of the namespace', async () => {
     await send('PUT', `${path}bob`, { body: 'x' });

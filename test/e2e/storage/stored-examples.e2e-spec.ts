@@ -1,13 +1,12 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { gunzipSync } from 'node:zlib';
 import type { SessionData } from 'express-session';
 import { KaskClient } from '../../../clients/typescript/src/kask-client.js';
 import { KaskStore, UNSIGNED } from '../../../clients/typescript/src/kask-store.js';
 import { SessionHashService } from '../../../src/logging/session-hash.service.js';
 import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements/statements.js';
-import { openEnvironment } from '../../../src/modules/storage/embedded/environment.js';
-import { joinParts } from '../../../src/modules/storage/embedded/value-parts.js';
 import { SessionStore } from '../../../src/modules/storage/session.store.js';
 import { REPOSITORY } from '../../harness/repository.js';
 import { Application } from '../../harness/service/application.js';
@@ -16,8 +15,8 @@ import { StoreClient } from '../../harness/storage/store-client.js';
 import { rowOf } from '../../harness/storage/stored-sessions.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
-// Kask 2.0.0 wrote the examples. If a test here fails, an upgrade would lose what users have stored: correct
-// the code, and never the example. test/integration tests those of PHP, MediaWiki and Cassandra.
+// Releases of Kask wrote the examples. If a test here fails, an upgrade would lose what users have stored:
+// correct the code, and never the example. test/integration has those of PHP, MediaWiki and Cassandra.
 
 interface EncryptedExample {
   valueKey: 'new' | 'old' | 'lost';
@@ -79,39 +78,46 @@ afterAll(() => {
 });
 
 describe('the file of the embedded store', () => {
-  /** Needs pages of its own in LMDB. */
+  /** Needs pages of its own. */
   const LARGE = 'large'.repeat(4_000);
 
-  /** The file has pages of 4 KiB. LMDB takes that size from the file, also where the system has another. */
-  function unpack(name = 'embedded.mdb.gz'): string {
+  /** The files have pages of 4 KiB. LMDB takes that size from the file, also where the system has another. */
+  function unpack(name: string): string {
     const directory = temporaryDirectory();
-    writeFileSync(path.join(directory, 'data.mdb'), gunzipSync(readFileSync(example(name))));
+    const file = path.join(directory, name.endsWith('.mdb.gz') ? 'data.mdb' : 'sessions.db');
+    writeFileSync(file, gunzipSync(readFileSync(example(name))));
     return directory;
   }
 
-  async function readEntries(directory: string): Promise<unknown[][]> {
-    const { root, sessions } = openEnvironment(directory);
-    const entries = [...sessions.getRange({ versions: true })].map(({ key, value, version }) => [
-      key.toString(),
-      joinParts(root, key, value).toString(),
-      version,
-    ]);
-    await root.close();
-    return entries;
+  /** Leaves out the key records, which have an example of their own. */
+  function readEntries(directory: string): unknown[] {
+    using database = new DatabaseSync(path.join(directory, 'sessions.db'));
+    const entries = `SELECT * FROM entries WHERE key NOT LIKE 'keys of %' ORDER BY table_name, key`;
+    return [entries, 'PRAGMA user_version'].flatMap((sql) => database.prepare(sql).all());
   }
 
-  it('is read with its tables, expiry times and closed keys', async () => {
-    await start({ embedded: { path: unpack() }, default_ttl: 0 });
-    const keys = [ODD_KEY, 'forever', 'token:a', 'echo:a', 'deleted', 'closed'];
-    expect(await Promise.all(keys.map(read))).toEqual(['Ada', LARGE, 'token', 'seen', undefined, undefined]);
+  it.each(['embedded.mdb.gz', 'embedded.db.gz'])(
+    '%s is read with its tables, expiry times and closed keys',
+    async (name) => {
+      await start({ embedded: { path: unpack(name) }, default_ttl: 0 });
+      const keys = [ODD_KEY, 'forever', 'token:a', 'echo:a', 'deleted', 'closed'];
+      expect(await Promise.all(keys.map(read))).toEqual([
+        'Ada',
+        LARGE,
+        'token',
+        'seen',
+        undefined,
+        undefined,
+      ]);
 
-    setClock(60);
-    expect(await read('token:a')).toBeUndefined();
-    expect(await client.get(ODD_KEY)).toMatchObject({ ttl: 3_540 });
-    expect(await client.get('forever')).toMatchObject({ ttl: 0 });
-    for (const key of ['deleted', 'closed']) await client.set(key, 'again');
-    expect([await read('deleted'), await read('closed')]).toEqual(['again', undefined]);
-  });
+      setClock(60);
+      expect(await read('token:a')).toBeUndefined();
+      expect(await client.get(ODD_KEY)).toMatchObject({ ttl: 3_540 });
+      expect(await client.get('forever')).toMatchObject({ ttl: 0 });
+      for (const key of ['deleted', 'closed']) await client.set(key, 'again');
+      expect([await read('deleted'), await read('closed')]).toEqual(['again', undefined]);
+    },
+  );
 
   it('is read with its values in parts', async () => {
     await start({ embedded: { path: unpack('embedded-parts.mdb.gz') } });
@@ -119,6 +125,14 @@ describe('the file of the embedded store', () => {
       const numbers = Array.from({ length: bytes }, (_, i) => i).join();
       expect(await read(String(bytes))).toBe(numbers.slice(0, bytes));
     }
+  });
+
+  it('has the same entries after its migration, which leaves no old file', async () => {
+    const directory = unpack('embedded.mdb.gz');
+    await start({ embedded: { path: directory } });
+    await kask.stop();
+    expect(readdirSync(directory).sort()).toEqual(['reserve', 'sessions.db']);
+    expect(readEntries(directory)).toEqual(readEntries(unpack('embedded.db.gz')));
   });
 
   it('has the entries that the same requests write today', async () => {
@@ -132,9 +146,7 @@ describe('the file of the embedded store', () => {
     await client.delete('deleted');
     await client.delete('closed', { final: true });
     await kask.stop();
-    // The example is older than the key records, which have one of their own.
-    const entries = (await readEntries(directory)).filter(([key]) => !String(key).startsWith('\0keys of '));
-    expect(entries).toEqual(await readEntries(unpack()));
+    expect(readEntries(directory)).toEqual(readEntries(unpack('embedded.db.gz')));
   });
 });
 

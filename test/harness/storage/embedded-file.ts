@@ -1,86 +1,50 @@
+import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
-import { rowKey } from '../../../src/modules/storage/embedded/environment.js';
-import { ExpirySweeper } from '../../../src/modules/storage/embedded/expiry-sweeper.js';
-import { dataFileBytes } from '../../../src/modules/storage/embedded/file-check.js';
-import { StoreFile } from '../../../src/modules/storage/embedded/store-file.js';
+import { Database } from '../../../src/modules/storage/embedded/database.js';
+import { expiryOf, statements } from '../../../src/modules/storage/embedded/statements.js';
 import { WriteQueue } from '../../../src/modules/storage/embedded/write-queue.js';
-import { temporaryDirectory } from '../system/temporary-directory.js';
+import { REPOSITORY } from '../repository.js';
 
 const TABLE = 'kask.values';
 const DAY_SECONDS = 86_400;
-const AT_ONCE = 500;
+const AT_ONCE = 1_000;
 
-export interface Filling {
-  count: number;
-  /** The size of each value. */
-  bytes: (index: number) => number;
-  hasExpired?: (index: number) => boolean;
-}
-
-/** Writes to the default table of an embedded store without a service. Sweeps only on demand. */
-export class EmbeddedFile {
-  private readonly file;
-  private readonly writes;
-  private filledRows = 0;
-  private expiredRows = 0;
-
-  constructor(readonly directory = temporaryDirectory()) {
-    this.file = new StoreFile(directory);
-    this.writes = new WriteQueue(this.file);
-  }
-
-  get bytes(): number {
-    return dataFileBytes(this.directory);
-  }
-
-  put(key: string, bytes: number, ttlSeconds = DAY_SECONDS): Promise<void> {
-    return this.writes.write((transaction) => {
-      transaction.space.reserveForGrowth(bytes);
-      transaction.put(rowKey({ table: TABLE, key }), Buffer.alloc(bytes, 'x'), ttlSeconds);
-    });
-  }
-
-  remove(key: string): Promise<void> {
-    return this.writes.write((transaction) => {
-      transaction.space.reserveForDeletes(1);
-      transaction.remove(rowKey({ table: TABLE, key }));
-    });
-  }
-
-  /** Adds sessions whose keys are as scattered as real ones, and the same in each run. */
-  async fill({ count, bytes, hasExpired = () => false }: Filling): Promise<void> {
-    for (let start = 0; start < count; start += AT_ONCE) {
-      const indexes = Array.from({ length: Math.min(AT_ONCE, count - start) }, (_, i) => start + i);
-      this.expiredRows += indexes.filter(hasExpired).length;
-      const put = (i: number) => this.put(keyOf(this.filledRows++), bytes(i), hasExpired(i) ? -1 : undefined);
-      await Promise.all(indexes.map(put));
-    }
-  }
-
-  /** Resolves when the service's sweeper has deleted the expired sessions of `fill`. */
-  async sweep(): Promise<void> {
-    const { promise, resolve, reject } = Promise.withResolvers<void>();
-    const keepAlive = setInterval(() => undefined, 1_000);
-    const sweeper = new ExpirySweeper(this.file, (change) => this.writes.write(change), {
-      onDeleted: (rows) => {
-        this.expiredRows -= rows;
-        if (this.expiredRows === 0) resolve();
-        sweeper.recordFailedWrite(); // Grants the largest budget.
-      },
-      onError: reject,
-    });
-    await promise.finally(() => {
-      sweeper.stop();
-      clearInterval(keepAlive);
-    });
-  }
-
-  close(): Promise<void> {
-    return this.file.close();
-  }
-}
-
-/** Returns the key of the session that `fill` has added at this position. */
+/** Returns a key that is as scattered as real ones, and the same in each run. */
 export function keyOf(index: number): string {
   return hash('md5', String(index));
+}
+
+/** Returns the value of 1,024 bytes that both functions below store for a key. */
+export function valueOf(key: string): string {
+  return key.repeat(32);
+}
+
+/** Writes the sessions of `keyOf` to the default table of a store, without a service. */
+export async function fillStore(directory: string, count: number): Promise<void> {
+  const writes = new WriteQueue(await Database.open(directory));
+  for (let start = 0; start < count; start += AT_ONCE) {
+    const keys = Array.from({ length: Math.min(AT_ONCE, count - start) }, (_, i) => keyOf(start + i));
+    const put = (key: string) =>
+      statements.put({ table: TABLE, key }, Buffer.from(valueOf(key)), expiryOf(DAY_SECONDS));
+    await writes.write({ statements: keys.map(put) });
+  }
+  await writes.close();
+}
+
+/** Does the same for a store of an older format. Their expiry is spread over a day, from tomorrow on. */
+export function fillLmdbStore(directory: string, count: number, format = '6'): void {
+  const script = `const { hash } = require('node:crypto');
+    const binary = { keyEncoding: 'binary', encoding: 'binary' };
+    const root = require('lmdb').open(process.argv[1], { ...binary, noSubdir: false, overlappingSync: false });
+    const sessions = root.openDB({ name: 'sessions', useVersions: true, ...binary });
+    root.putSync(Buffer.from('format'), Buffer.from('${format}'));
+    for (let start = 0; start < ${count}; start += 50_000)
+      root.transactionSync(() => {
+        for (let i = start; i < Math.min(start + 50_000, ${count}); i++) {
+          const key = hash('md5', String(i));
+          const expiry = Date.now() + (1 + i / ${count}) * ${DAY_SECONDS * 1_000};
+          sessions.put(Buffer.from('${TABLE}\\0' + key), Buffer.from(key.repeat(32)), Math.round(expiry));
+        }
+      });`;
+  execFileSync(process.execPath, ['--eval', script, directory], { cwd: REPOSITORY });
 }

@@ -20,8 +20,8 @@ export class MemoryTableStore extends TableStore {
     return Promise.resolve(this.rows.forEach(visit));
   }
 
-  readGraceSeconds(): Promise<number | undefined> {
-    return Promise.resolve(undefined);
+  readGraceSeconds(): Promise<number> {
+    return Promise.resolve(Infinity);
   }
 
   longestTtlSeconds(): number {

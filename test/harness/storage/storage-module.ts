@@ -8,7 +8,7 @@ import { Settings } from '../../../src/config/settings.js';
 import { LoggingModule } from '../../../src/logging/logging.module.js';
 import { ClaimStore } from '../../../src/modules/storage/claim.store.js';
 import { EmbeddedSessionStore } from '../../../src/modules/storage/embedded/embedded-session.store.js';
-import { embeddedMetrics } from '../../../src/modules/storage/embedded/embedded.metrics.js';
+import { embeddedProviders } from '../../../src/modules/storage/embedded/embedded.providers.js';
 import { MemoryClaimStore } from '../../../src/modules/storage/embedded/memory-claim.store.js';
 import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { TableStore } from '../../../src/modules/storage/table.store.js';
@@ -44,13 +44,8 @@ export async function openEmbeddedStore(
   path: string,
   settings: object = {},
 ): Promise<StoreClient<EmbeddedSessionStore>> {
-  const providers = [
-    EmbeddedSessionStore,
-    MemoryClaimStore,
-    RequestContextService,
-    TimestampsService,
-    ...embeddedMetrics,
-  ];
+  const providers = [...embeddedProviders, RequestContextService, TimestampsService];
   const module = await storageTestingModule({ providers }, { embedded: { path }, ...settings }).compile();
+  await module.get(EmbeddedSessionStore).onModuleInit();
   return StoreClient.from(module, EmbeddedSessionStore);
 }

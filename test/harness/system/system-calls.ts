@@ -1,9 +1,11 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 
 /** Start or end of a system call. */
 export interface SystemCall {
   event: 'start' | 'end';
-  /** Output of strace, such as `fdatasync(19</data/data.mdb>) = 0`. */
+  /** Output of strace, such as `fsync(19</data/sessions.db>) = 0`. */
   text: string;
 }
 
@@ -15,6 +17,14 @@ export function tracing(calls: string[], file: string, delays: Record<string, nu
   // With seccomp, other calls are not slowed down.
   const traced = ['--seccomp-bpf', '-e', `trace=${calls.join(',')}`];
   return ['strace', '-f', '-y', '-s', '32', '-o', file, ...traced, ...delayed];
+}
+
+/** Lets a system call fail in all threads of a process, until the returned function is called. */
+export async function injectError(pid: number, call: string, code: string): Promise<() => Promise<unknown>> {
+  const inject = ['-e', `trace=${call}`, '-e', `inject=${call}:error=${code}`];
+  const strace = spawn('strace', ['-f', '-o', '/dev/null', ...inject, '-p', `${pid}`]);
+  await once(strace.stderr, 'data'); // strace reports that it has attached.
+  return () => (strace.kill(), once(strace, 'exit'));
 }
 
 /** Parses the output of strace. It prints a call in two parts if another thread makes a call in between. */

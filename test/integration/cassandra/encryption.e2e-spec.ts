@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Client } from 'cassandra-driver';
 import request from 'supertest';
@@ -110,7 +110,7 @@ describe('a dump', () => {
     const service = await start(['value a', 'row a'], embedded);
     for (let i = 0; i < 20; i++) await put(service, `${MARK}${i}`, VALUE).expect(201);
     expect((await get(service, `${MARK}7`).expect(200)).body).toEqual(Buffer.from(VALUE));
-    const file = readFileSync(path.join(data, 'data.mdb'));
+    const file = Buffer.concat(readdirSync(data).map((name) => readFileSync(path.join(data, name))));
     expect(file.includes('kask:row:')).toBe(true);
     expect(file.includes('MARKED')).toBe(false);
   });

@@ -7,12 +7,13 @@ import { EmbeddedStore, get, outcome, put, remove } from '../../harness/storage/
 import type { KaskProcess } from '../../harness/service/kask.js';
 import { metric } from '../../harness/monitoring/metrics.js';
 import { RawConnection, requestBytes } from '../../harness/http/raw-http.js';
+import { freePort } from '../../harness/system/free-ports.js';
 import { asProcessOne, onDiskOf, onSmallDisk } from '../../harness/system/small-disk.js';
-import { readSystemCalls, tracing } from '../../harness/system/system-calls.js';
+import { injectError, readSystemCalls, tracing } from '../../harness/system/system-calls.js';
 
 const CANNOT_START = 70;
 const MISCONFIGURED = 78;
-/** Minimum duration of an fdatasync. Concurrent writes then share the next commit. */
+/** Minimum duration of an fsync. Concurrent writes then share the next commit. */
 const SLOW_DISK_US = 20_000;
 
 describe('the embedded store and its disk', () => {
@@ -24,7 +25,7 @@ describe('the embedded store and its disk', () => {
         for (let i = 0; i < 5; i++) expect(await put(kask, `key${i}`, 'value')).toBe(201);
         expect(await remove(kask, 'key0')).toBe(204);
       });
-      expect(steps).toEqual(Array.from({ length: 6 }, () => ['pages', 'root', 'response']).flat());
+      expect(steps).toEqual(Array.from({ length: 6 }, () => ['commit', 'response']).flat());
     }, 60_000);
 
     it('commits concurrent writes together', async () => {
@@ -32,58 +33,33 @@ describe('the embedded store and its disk', () => {
       const steps = await stepsOf(SLOW_DISK_US, async (kask) => {
         expect(new Set(await putAtOnce(kask, writes))).toEqual(new Set([201]));
       });
-      expect(steps.slice(0, 3)).toEqual(['pages', 'root', 'response']);
+      expect(steps.slice(0, 2)).toEqual(['commit', 'response']);
       expect(steps.filter((step) => step === 'response')).toHaveLength(writes);
-      expect(steps.filter((step) => step === 'root').length).toBeLessThan(writes / 4);
-    }, 60_000);
-
-    it('answers 503 for a commit that fails, keeps the earlier value, and continues', async () => {
-      // strace counts the calls of each thread. The first commit stores the key record.
-      const env = { UV_THREADPOOL_SIZE: '1' };
-      const strace = tracing(['fdatasync'], path.join(store.directory, 'system-calls'));
-      const kask = await store.start(
-        {},
-        { env, under: [...strace, '-e', 'inject=fdatasync:error=EIO:when=4'] },
-      );
-      const answers = [];
-      for (const value of ['a', 'b', 'c', 'd'])
-        answers.push(`${await put(kask, 'key', value)} ${String(await get(kask, 'key'))}`);
-      process.kill(childOf(kask), 'SIGTERM');
-      await kask.exited;
-      expect(answers).toEqual(['201 a', '201 b', '503 b', '201 d']);
-      expect(kask.stdout).toContain('the embedded store cannot write: Input/output error');
+      expect(steps.filter((step) => step === 'commit').length).toBeLessThan(writes / 4);
     }, 60_000);
 
     it.each([
-      ['EIO', 'Input/output error'],
-      ['EPERM', 'the commit has failed'],
+      ['fsync', 'EIO'],
+      ['pwrite64', 'EIO'],
+      ['pwrite64', 'EROFS'],
     ])(
-      'is not ready while commits fail with %s, and applies a logout afterwards',
-      async (code, reason) => {
-        const strace = tracing(['fdatasync'], path.join(store.directory, 'system-calls'));
-        // The logout is repeated up to four times a second, so the disk fails for at least six seconds.
-        const under = [...strace, '-e', `inject=fdatasync:error=${code}:when=3..26`];
-        const kask = await store.start({}, { env: { UV_THREADPOOL_SIZE: '1' }, under });
-        const answers = [await put(kask, 'key', 'value'), await remove(kask, 'key')];
+      'is not ready while %s fails with %s, keeps the earlier values, and applies a logout afterwards',
+      async (call, code) => {
+        const kask = await store.start();
+        for (const key of ['kept', 'ended']) expect(await put(kask, key, 'value')).toBe(201);
+        const mend = await injectError(kask.pid, call, code);
+        expect([await put(kask, 'kept', 'other'), await remove(kask, 'ended')]).toEqual([503, 503]);
         const failure = await kask.waitForLog(({ msg }) => msg === 'storage does not serve', 30_000);
+        expect(failure.reason).toBe('the embedded store cannot write: disk I/O error');
+        expect(String(await get(kask, 'kept'))).toBe('value');
+        await mend();
         await kask.waitForLog(({ msg }) => msg === 'storage serves again', 30_000);
-        const stored = await get(kask, 'key');
-        process.kill(childOf(kask), 'SIGTERM');
-        await kask.exited;
-        expect([...answers, stored]).toEqual([201, 503, undefined]);
-        expect(failure.reason).toContain(`the embedded store cannot write: ${reason}`);
+        await kask.kill();
+        const next = await store.start();
+        expect([String(await get(next, 'kept')), await get(next, 'ended')]).toEqual(['value', undefined]);
       },
       90_000,
     );
-
-    it('exits with 74 if the root of a commit cannot be written', async () => {
-      await (await store.start()).stop();
-      const strace = tracing(['pwrite64'], path.join(store.directory, 'system-calls'));
-      const kask = await store.start({}, { under: [...strace, '-e', 'inject=pwrite64:error=EIO'] });
-      // LMDB writes adjacent pages with another call, so only the root fails.
-      await expect(put(kask, 'key', 'value')).rejects.toThrow();
-      expect(await kask.exited).toBe(74);
-    }, 60_000);
 
     /** Sends all writes while the service is stopped, so that it receives them at once. */
     async function putAtOnce(kask: KaskProcess, writes: number): Promise<number[]> {
@@ -99,25 +75,25 @@ describe('the embedded store and its disk', () => {
       return answers.map(({ status }) => status);
     }
 
-    /** Returns the order of disk writes and responses, starting with the first commit. */
+    /** Returns the order of commits and responses, from the commit of the first request to the last response. */
     async function stepsOf(diskUs: number, write: (kask: KaskProcess) => Promise<void>): Promise<string[]> {
       const file = path.join(store.directory, 'system-calls');
-      const calls = ['openat', 'fdatasync', 'pwrite64', 'write', 'writev'];
-      const kask = await store.start({}, { under: tracing(calls, file, { fdatasync: diskUs }) });
+      // The key record of sessions without expiry needs no later commit.
+      const earlier = await store.start({ default_ttl: 0 });
+      await put(earlier, 'first', 'value');
+      await earlier.stop();
+      const under = tracing(['fsync', 'write', 'writev'], file, { fsync: diskUs });
+      const kask = await store.start({}, { under });
       await write(kask);
       process.kill(childOf(kask), 'SIGTERM');
       await kask.exited;
 
-      const traced = readSystemCalls(file);
-      // LMDB writes the new root last, with O_DSYNC.
-      const root = descriptorOf(traced, /data\.mdb", O_WRONLY\|O_DSYNC/);
-      const steps = traced.flatMap(({ event, text }) => {
-        if (event === 'end' && /^fdatasync\(\d+<.*data\.mdb>\)\s+= 0/.test(text)) return ['pages'];
-        if (event === 'end' && text.startsWith(`pwrite64(${root}<`)) return ['root'];
+      const steps = readSystemCalls(file).flatMap(({ event, text }) => {
+        if (event === 'end' && /^fsync\(\d+<.*sessions\.db-wal>\)\s+= 0/.test(text)) return ['commit'];
         if (event === 'start' && /^writev?\(.*"HTTP\/1\.1 20[14]/.test(text)) return ['response'];
         return [];
       });
-      return steps.slice(steps.indexOf('response') - 2);
+      return steps.slice(steps.indexOf('response') - 1, steps.lastIndexOf('response') + 1);
     }
   });
 
@@ -151,7 +127,7 @@ describe('the embedded store and its disk', () => {
       expect(refusal.headers.get('retry-after')).toBe('1');
       const { type, detail } = (await refusal.json()) as Record<string, string>;
       expect(type).toBe('https://www.mediawiki.org/wiki/Kask/errors/unavailable');
-      expect(detail).toContain('the disk of the embedded store is full');
+      expect(detail).toContain('the embedded store cannot write: its disk is full');
       expect((await kask.waitForLog(({ level }) => level === 'ERROR')).reason).toBe(detail);
       expect((await fetch(`${kask.origin}/healthz/ready`)).status).toBe(200);
 
@@ -198,7 +174,7 @@ describe('the embedded store and its disk', () => {
 
     function fillWithAnotherFile(kask: KaskProcess): void {
       const file = `/proc/${kask.pid}/root${store.directory}/other`;
-      expect(() => writeFileSync(file, Buffer.alloc(MEBIBYTES * 1024 * 1024))).toThrow('ENOSPC');
+      expect(() => writeFileSync(file, Buffer.alloc(2 * MEBIBYTES * 1024 * 1024))).toThrow('ENOSPC');
     }
 
     it.each<[string, (kask: KaskProcess) => unknown]>([
@@ -239,7 +215,7 @@ describe('the embedded store and its disk', () => {
     }, 60_000);
 
     it('accepts the logout of the largest value after another program has filled it', async () => {
-      const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
+      const kask = await store.start({}, { under: onSmallDisk(store.directory, 2 * MEBIBYTES) });
       expect(await put(kask, 'key', Buffer.alloc(8 * 1024 * 1024))).toBe(201);
       fillWithAnotherFile(kask);
       expect(await close(kask, 'key')).toBe(204);
@@ -262,14 +238,11 @@ describe('the embedded store and its disk', () => {
       expect(kask.stderr).toBe('');
     }, 120_000);
 
-    it.each([
-      [[], CANNOT_START],
-      [['doctor'], 1],
-    ])('is reported before the first start, with the arguments %j', async (args, exitCode) => {
+    it('is named as the reason if the first start fails', async () => {
       const filled = ['sh', '-c', 'cat /dev/zero >"$0/other" 2>&-; exec "$@"', store.directory];
-      const kask = store.spawn({}, { args, under: [...onSmallDisk(store.directory, 1), ...filled] });
-      expect(await kask.exited).toBe(exitCode);
-      expect(kask.stdout + kask.stderr).toMatch(/data\.mdb.* the disk is full.* free some space/);
+      const kask = store.spawn({}, { under: [...onSmallDisk(store.directory, 1), ...filled] });
+      expect(await kask.exited).toBe(CANNOT_START);
+      expect(kask.stderr).toContain('cannot be opened: its disk is full');
     });
 
     it.each<[string, (kask: KaskProcess) => unknown]>([
@@ -278,10 +251,11 @@ describe('the embedded store and its disk', () => {
     ])(
       'is reported by doctor for as long as it is filled by %s',
       async (_cause, fillDisk) => {
-        const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });
+        const settings = { listen_port: await freePort() };
+        const kask = await store.start(settings, { under: onSmallDisk(store.directory, MEBIBYTES) });
         const doctor = async () => {
-          const command = store.spawn({}, { args: ['doctor'], under: onDiskOf(kask.pid) });
-          return [await command.exited, /^.*data\.mdb.*$/m.exec(command.stdout)?.[0]];
+          const command = store.spawn(settings, { args: ['doctor'], under: onDiskOf(kask.pid) });
+          return [await command.exited, /^.*sessions\.db.*$/m.exec(command.stdout)?.[0]];
         };
         const healthy = [0, expect.stringMatching(/^ok /)];
         expect(await doctor()).toEqual(healthy);
@@ -304,7 +278,8 @@ describe('the embedded store and its disk', () => {
       const keys = await fill(kask);
       const larger = path.join(store.directory, 'larger');
       mkdirSync(larger);
-      copyFileSync(`/proc/${kask.pid}/root${store.directory}/data.mdb`, path.join(larger, 'data.mdb'));
+      for (const name of ['sessions.db', 'sessions.db-wal'])
+        copyFileSync(`/proc/${kask.pid}/root${store.directory}/${name}`, path.join(larger, name));
       await kask.kill();
       const moved = await store.start({ embedded: { path: larger } });
       for (const key of keys) expect((await get(moved, key))?.equals(value)).toBe(true);
@@ -316,7 +291,7 @@ describe('the embedded store and its disk', () => {
     const first = await store.start({}, { under: asProcessOne() });
     const second = store.spawn({}, { under: asProcessOne() });
     expect(await outcome(second)).toBe(CANNOT_START);
-    expect(second.stderr).toContain(`${store.directory} is in use by process 1`);
+    expect(second.stderr).toContain(`${store.directory} cannot be opened: it is in use by another process`);
     expect(await put(first, 'key', 'value')).toBe(201);
   });
 
@@ -403,11 +378,4 @@ async function putAll(kask: KaskProcess, keys: string[]): Promise<void> {
 /** Returns the process id of the service below strace. */
 function childOf(kask: KaskProcess): number {
   return Number(readFileSync(`/proc/${kask.pid}/task/${kask.pid}/children`, 'utf8').trim());
-}
-
-function descriptorOf(traced: { text: string }[], opening: RegExp): string {
-  const opened = traced.find(
-    ({ text }) => text.startsWith('openat(') && opening.test(text) && / = \d+</.test(text),
-  );
-  return / = (\d+)</.exec(opened?.text ?? '')?.[1] ?? 'none';
 }

@@ -524,13 +524,6 @@ const HARMLESS: Record<string, [Site, tiles?: object]> = {
   'a busy pod with the memory limit of the chart': [
     everywhere({ process_resident_memory_bytes: 240 * 2 ** 20, kask_memory_limit_bytes: 256 * 2 ** 20 }),
   ],
-  'a large embedded store': [
-    everywhere({
-      process_resident_memory_bytes: 1e9,
-      kask_memory_limit_bytes: 1e9,
-      kask_embedded_sessions: 1e6,
-    }),
-  ],
   'drifting clocks': [everywhere({ kask_clock_offset_seconds: 0.3 })],
   'certificates of clients that are renewed in time, or not in use': [
     ({ minute }) => ({

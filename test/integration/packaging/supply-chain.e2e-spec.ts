@@ -38,17 +38,12 @@ describe('the supply chain', () => {
   beforeEach(() => (directory = temporaryDirectory()));
 
   describe('an installation', () => {
-    it('loads only prebuilt native code', async () => {
+    it('loads no native code of a package', async () => {
       const kask = await KaskProcess.start({ storage: 'embedded' });
       expect((await fetch(kask.url('key'), { method: 'PUT', body: 'value' })).status).toBe(201);
       expect(await (await fetch(kask.url('key'))).text()).toBe('value');
 
-      const maps = readFileSync(`/proc/${kask.pid}/maps`, 'utf8');
-      const addons = new Set(maps.match(/(?<=\/node_modules\/)\S+(?=\/[\w.-]+\.node$)/gm));
-      expect([...addons].sort()).toEqual([
-        expect.stringMatching(/^@lmdb\/lmdb-[\w-]+$/),
-        expect.stringMatching(/^@msgpackr-extract\/msgpackr-extract-[\w-]+$/),
-      ]);
+      expect(readFileSync(`/proc/${kask.pid}/maps`, 'utf8')).not.toMatch(/\.node$/m);
       expect(await kask.stop()).toBe(0);
 
       const other = await KaskProcess.start({ cassandra: { hosts: ['sessionstore.invalid'] } });

@@ -4,10 +4,11 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { Application } from '../../harness/service/application.js';
 import { EmbeddedStore, get, outcome, put } from '../../harness/storage/embedded-store.js';
+import { fillStore, keyOf, valueOf } from '../../harness/storage/embedded-file.js';
+import { freePort } from '../../harness/system/free-ports.js';
 import { REPOSITORY } from '../../harness/repository.js';
 
 const CANNOT_START = 70;
-const MISCONFIGURED = 78;
 
 describe('the embedded store', () => {
   const store = EmbeddedStore.forEachTest();
@@ -22,70 +23,86 @@ describe('the embedded store', () => {
     expect((await get(await Application.start(store.settings), key))?.equals(value)).toBe(true);
   });
 
-  it.each([
-    ['in a change', 'write(exit)'],
-    ['while a commit begins', 'write(() => undefined); setImmediate(() => setImmediate(exit))'],
-    ['before a commit', 'write(() => undefined); setImmediate(exit)'],
-  ])('lets the process exit %s', async (_, statements) => {
-    const script = `import { StoreFile } from './dist/modules/storage/embedded/store-file.js';
-      import { WriteQueue } from './dist/modules/storage/embedded/write-queue.js';
-      const queue = new WriteQueue(new StoreFile(process.argv[1]));
-      const write = (change) => queue.write(change);
-      const exit = () => process.exit(42);
-      ${statements}`;
-    const args = ['--input-type=module', '--eval', script, store.directory];
-    const child = spawn(process.execPath, args, { cwd: REPOSITORY, timeout: 30_000, killSignal: 'SIGKILL' });
-    expect(await once(child, 'exit')).toEqual([42, null]);
+  it('does not shorten a lifetime of 90 days', async () => {
+    const kask = await Application.start(store.settings);
+    const headers = { 'Kask-TTL': '7776000' };
+    const response = await fetch(kask.url('key'), { method: 'PUT', body: 'value', headers });
+    expect(response.headers.get('kask-ttl')).toBe('7776000');
   });
 
   describe('the check of its file', () => {
     const PAGE_BYTES = 4_096;
-    const file = () => path.join(store.directory, 'data.mdb');
-    const faultLine = () => new RegExp(`${file()}:? is damaged .*move the file away.*embedded-store.md#`);
+    const file = () => path.join(store.directory, 'sessions.db');
+    const faultLine = /file is damaged.*embedded-store.md#/;
 
-    async function doctor(): Promise<{ status: number | null; stdout: string }> {
-      const command = store.spawn({}, { args: ['doctor'] });
+    async function doctor(settings = {}): Promise<{ status: number | null; stdout: string }> {
+      const command = store.spawn(settings, { args: ['doctor'] });
       return { status: await command.exited, stdout: command.stdout };
     }
 
+    const reports = (status: number, line: string | RegExp) => ({
+      status,
+      stdout: expect.stringMatching(line) as string,
+    });
+
     /** Stores sessions, changes the file, and returns its new content. */
-    async function damage(change: (content: Buffer) => Buffer): Promise<Buffer> {
-      const kask = await Application.start(store.settings);
-      await Promise.all(Array.from({ length: 100 }, (_, i) => put(kask, `key${i}`, Buffer.alloc(500))));
-      await put(kask, 'key90', 'the last value');
-      await kask.stop();
-      const content = change(readFileSync(file()));
+    async function damage(change: (content: Buffer, at: number) => Buffer): Promise<Buffer> {
+      await fillStore(store.directory, 100);
+      const bytes = readFileSync(file());
+      const content = change(bytes, bytes.indexOf(valueOf(keyOf(50))));
       writeFileSync(file(), content);
       return content;
     }
 
-    it('creates no store, and does not disturb a running service', async () => {
-      const stdout = expect.stringContaining(`warn  ${file()}: does not exist`) as string;
-      expect(await doctor()).toEqual({ status: 0, stdout });
+    it('says that there is no store, and creates none', async () => {
+      expect(await doctor()).toEqual(reports(0, `warn  ${file()}: does not exist`));
       expect(readdirSync(store.directory)).toEqual([]);
-      const kask = await Application.start(store.settings);
-      expect(await put(kask, 'key', 'value')).toBe(201);
-      expect((await doctor()).stdout).toContain(`${file()}: all rows can be read`);
-      expect(await put(kask, 'key', 'value')).toBe(201);
     });
 
-    it('finds a zeroed page, and leaves the file as it is', async () => {
-      const content = await damage((bytes) => {
-        const start = Math.floor(bytes.indexOf('the last value') / PAGE_BYTES) * PAGE_BYTES;
-        return bytes.fill(0, start, start + PAGE_BYTES);
-      });
-      const { status, stdout } = await doctor();
-      expect(stdout).toMatch(faultLine());
-      expect(status).toBe(1);
+    it('asks a running service, and otherwise reads the file unless it is locked', async () => {
+      const settings = { listen_port: await freePort() };
+      const kask = await Application.start({ ...store.settings, ...settings });
+      expect(await doctor(settings)).toEqual(reports(0, `ok    ${file()}: no damage found`));
+      expect(await doctor()).toEqual(
+        reports(0, `warn  ${file()}: not checked: .* in use by another process`),
+      );
+      const elsewhere = { ...settings, embedded: { path: path.join(store.directory, 'elsewhere') } };
+      expect(await doctor(elsewhere)).toEqual(reports(1, /does not exist, although .* check embedded\.path/));
+      expect(await put(kask, 'key', 'value')).toBe(201);
+      await kask.stop();
+      expect(await doctor(settings)).toEqual(reports(0, `ok    ${file()}: no damage found`));
+    });
+
+    it.each<[string, (bytes: Buffer, at: number) => Buffer]>([
+      [
+        'a zeroed page',
+        (bytes, at) => bytes.fill(0, at - (at % PAGE_BYTES), at - (at % PAGE_BYTES) + PAGE_BYTES),
+      ],
+      ['a changed value', (bytes, at) => bytes.fill('!', at + 100, at + 101)],
+    ])('finds %s, and leaves the file as it is', async (_, change) => {
+      const content = await damage(change);
+      expect(await doctor()).toEqual(reports(1, faultLine));
       expect(readFileSync(file()).equals(content)).toBe(true);
+
+      const settings = { listen_port: await freePort() };
+      const kask = await store.start(settings);
+      expect((await fetch(kask.url(keyOf(50)))).status).toBe(503);
+      expect(String(await get(kask, keyOf(0)))).toBe(valueOf(keyOf(0)));
+      expect(await doctor(settings)).toEqual(reports(1, faultLine));
     });
 
-    it.each([1, 10])('refuses to start with a file that is cut to %i pages', async (pages) => {
-      const content = await damage((bytes) => bytes.subarray(0, pages * PAGE_BYTES));
+    it.each<[string, (bytes: Buffer) => Buffer, RegExp]>([
+      ['cut to one page', (bytes) => bytes.subarray(0, PAGE_BYTES), faultLine],
+      ['cut to ten pages', (bytes) => bytes.subarray(0, 10 * PAGE_BYTES), faultLine],
+      ['no store', () => Buffer.from('text'), faultLine],
+      // The header has the `user_version` here.
+      ['of a later format', (bytes) => bytes.fill(8, 63, 64), /it has format 8/],
+    ])('refuses to start with a file that is %s', async (_, change, line) => {
+      const content = await damage(change);
       const kask = store.spawn();
       expect(await outcome(kask)).toBe(CANNOT_START);
-      expect(kask.stderr).toMatch(faultLine());
-      expect((await doctor()).stdout).toMatch(faultLine());
+      expect(kask.stderr).toMatch(line);
+      expect(await doctor()).toEqual(reports(1, line));
       expect(readFileSync(file()).equals(content)).toBe(true);
     });
   });
@@ -96,10 +113,8 @@ describe('the embedded store', () => {
       expect(await put(first, 'key', 'before')).toBe(201);
       const second = store.spawn();
       expect(await outcome(second)).toBe(CANNOT_START);
-      expect(second.stderr).toMatch(
-        new RegExp(
-          `^kask: the embedded store in ${store.directory} is in use by process ${process.pid}\\b.*\\n$`,
-        ),
+      expect(second.stderr).toBe(
+        `kask: the embedded store in ${store.directory} cannot be opened: it is in use by another process\n`,
       );
       expect(second.logs().map(({ level }) => level)).toEqual(['WARNING', 'FATAL']);
       expect(await put(first, 'key', 'after')).toBe(201);
@@ -108,10 +123,10 @@ describe('the embedded store', () => {
 
     it.each([1, 2, 3])('is refused if both open the file at the same time: attempt %i', async () => {
       // Both wait for a message, so that the time that they take to start does not decide.
-      const script = `import { openEnvironment } from './dist/modules/storage/embedded/environment.js';
-        process.on('message', (directory) => {
+      const script = `import { Database } from './dist/modules/storage/embedded/database.js';
+        process.on('message', async (directory) => {
           try {
-            globalThis.environment = openEnvironment(directory);
+            globalThis.database = await Database.open(directory);
             process.send('open');
           } catch (error) {
             process.send(/is in use/.exec(error.message)?.[0] ?? error.message);
@@ -129,25 +144,6 @@ describe('the embedded store', () => {
       const outcomes = await messages();
       for (const child of both) child.kill();
       expect(outcomes.map(([message]) => message as string).sort()).toEqual(['is in use', 'open']);
-    });
-  });
-
-  describe('a limit of the address space', () => {
-    const limitedTo = (gibibytes: number) => [
-      'sh',
-      '-c',
-      `ulimit -v ${gibibytes * 1024 ** 2}; exec "$@"`,
-      'sh',
-    ];
-
-    it.each([[[]], [['--check-config']]])('is refused at 64 GiB, with the arguments %j', async (args) => {
-      const kask = store.spawn({}, { under: limitedTo(64), args });
-      expect(await outcome(kask)).toBe(MISCONFIGURED);
-      expect(kask.stderr).toContain('ulimit -v');
-    });
-
-    it('may be 128 GiB', async () => {
-      expect(await put(await store.start({}, { under: limitedTo(128) }), 'key', 'value')).toBe(201);
     });
   });
 });

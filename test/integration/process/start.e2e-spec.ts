@@ -20,10 +20,10 @@ describe('the service', () => {
   const byLink = () => (symlinkSync(MAIN, `${directory}/kask`), [`${directory}/kask`]);
 
   it.each([
-    ['through a link, as npm installs it', 'lmdb', embedded, byLink],
-    ['by node', 'cassandra-driver', cassandra, byNode],
+    ['through a link, as npm installs it', [], embedded, byLink],
+    ['by node', ['cassandra-driver'], cassandra, byNode],
   ])(
-    'starts %s, and loads %s, no other store and no SDK for traces',
+    'starts %s, and loads of the stores only %j, and no SDK for traces',
     async (_, needed, settings, command) => {
       // A debugger that connects learns of every script that has been loaded.
       const script = `import { Session } from 'node:inspector';
@@ -41,9 +41,9 @@ describe('the service', () => {
       const kask = await KaskProcess.start(settings(), { program, env: { NODE_OPTIONS: importOf(script) } });
       expect(await kask.stop()).toBe(0);
       const packages = kask.stderr.split(/\s/);
-      expect(packages.filter((name) => /^(lmdb$|cassandra-driver|@opentelemetry\/sdk)/.test(name))).toEqual([
+      expect(packages.filter((name) => /^(lmdb$|cassandra-driver|@opentelemetry\/sdk)/.test(name))).toEqual(
         needed,
-      ]);
+      );
     },
   );
 

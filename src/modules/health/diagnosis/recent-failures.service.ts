@@ -1,5 +1,4 @@
 import { Injectable, type OnApplicationBootstrap, type OnApplicationShutdown } from '@nestjs/common';
-import { ModuleRef } from '@nestjs/core';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import type { Counter } from 'prom-client';
 import { ServersService } from '../../../http/servers.service.js';
@@ -42,7 +41,7 @@ export class RecentFailuresService implements OnApplicationBootstrap, OnApplicat
     private readonly servers: ServersService,
     private readonly guard: AccessGuard,
     private readonly namespaces: NamespaceMetrics,
-    private readonly modules: ModuleRef,
+    private readonly encryption: EncryptionKeysService,
     @InjectMetric('kask_http_connections_closed_total') private readonly closed: Counter,
   ) {}
 
@@ -69,7 +68,7 @@ export class RecentFailuresService implements OnApplicationBootstrap, OnApplicat
   }
 
   private async readTotals(): Promise<Totals> {
-    const { reads, failures } = this.modules.get(EncryptionKeysService, { strict: false });
+    const { reads, failures } = this.encryption;
     const { anonymousHandshakes } = this.servers;
     return {
       atMs: performance.now(),

@@ -4,6 +4,7 @@ import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import type { Row, Session } from '../session.store.js';
 import type { StorageError } from '../storage-error.js';
+import type { StoredRow } from '../table.store.js';
 import { measureSpace, removeReserve, type Space } from './disk-space.js';
 import { LMDB_FILE, migrate } from './migration.js';
 import { DAMAGE_ERROR, SQLITE_CANTOPEN, type SqliteError, toStorageError } from './sqlite-errors.js';
@@ -58,19 +59,25 @@ export class Database {
     this.connection = new DatabaseSync(this.uri);
   }
 
-  /** Returns the rows of a statement, one at a time. Throws a StorageError. */
-  *rows<T>([sql, ...parameters]: Statement): Generator<T, undefined> {
+  /** Returns the first row of a statement. Throws a StorageError. */
+  first<T>([sql, ...parameters]: Statement): T | undefined {
     try {
-      const statement = this.prepared.getOrInsertComputed(sql, () => this.connection.prepare(sql));
-      yield* statement.iterate(...parameters) as Iterable<T>;
+      return this.prepared
+        .getOrInsertComputed(sql, () => this.connection.prepare(sql))
+        .get(...parameters) as T;
     } catch (cause) {
       throw this.explain('cannot read', cause);
     }
   }
 
-  first<T>(statement: Statement): T | undefined {
-    const [row] = this.rows<T>(statement);
-    return row;
+  /** Passes the entries of a statement to `visit`. Throws a StorageError. */
+  scan([sql, ...parameters]: Statement, visit: (row: StoredRow) => void): void {
+    try {
+      for (const entry of this.connection.prepare(sql).iterate(...parameters) as Iterable<Entry>)
+        visit({ key: entry.key, ...this.toSession(entry, entry.key) });
+    } catch (cause) {
+      throw this.explain('cannot read', cause);
+    }
   }
 
   read(row: Row): Session | undefined {

@@ -6,7 +6,7 @@ import type { StoreFindings } from '../table.store.js';
 import { Database, DATABASE_FILE } from './database.js';
 import { inspectStore } from './inspection.js';
 import { LMDB_FILE } from './migration.js';
-import { type Entry, keyRecordRow, statements } from './statements.js';
+import { keyRecordRow, statements } from './statements.js';
 import { WriteQueue } from './write-queue.js';
 
 /** A commit has to fit into the room for deletes. */
@@ -33,7 +33,7 @@ export class EmbeddedAdmin {
   async inspect(): Promise<StoreFindings> {
     using database = await this.open();
     database.isDamaged = database.first<{ integrity_check: string }>([CHECK])?.integrity_check !== 'ok';
-    for (const entry of database.rows<Entry>(['SELECT * FROM entries'])) database.toSession(entry, entry.key);
+    database.scan(['SELECT * FROM entries'], () => undefined); // Compares the checksums.
     return await inspectStore(database, this.settings);
   }
 

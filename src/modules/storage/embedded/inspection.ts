@@ -6,7 +6,7 @@ import { inspectKeys } from '../encryption/key-inspection.js';
 import type { StoreFindings, TableReader } from '../table.store.js';
 import type { Database } from './database.js';
 import { DAMAGED } from './sqlite-errors.js';
-import { type Entry, keyRecordRow } from './statements.js';
+import { keyRecordRow } from './statements.js';
 
 /** The size of a large session. A disk without room for it counts as full, although smaller ones may fit. */
 const ROOM_BYTES = 1024 * 1024;
@@ -19,11 +19,7 @@ export function tableReaderOf(database: Database): TableReader {
   return {
     readKeyRecord: (table) => Promise.try(() => database.read(keyRecordRow(table))),
     sampleRows: (table, visit) =>
-      Promise.try(() => {
-        for (const sql of SAMPLE)
-          for (const entry of database.rows<Entry>([sql, table, ROW_PREFIX, Date.now()]))
-            visit({ key: entry.key, ...database.toSession(entry, entry.key) });
-      }),
+      Promise.try(() => SAMPLE.forEach((sql) => database.scan([sql, table, ROW_PREFIX, Date.now()], visit))),
   };
 }
 

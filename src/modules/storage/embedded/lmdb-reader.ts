@@ -18,7 +18,7 @@ function* readRows(directory: string): Generator<LmdbRow> {
     const format = root.getBinary(Buffer.from('format'))?.toString() ?? '6';
     if (format !== '5' && format !== '6') throw new Error(`it has format ${format}`);
     const database = root.openDB<Buffer, Buffer>({ name: 'sessions', useVersions: true, ...BINARY });
-    root.useReadTransaction();
+    root.useReadTransaction().done();
     return database;
   });
   let { entryCount: missing } = sessions.getStats() as { entryCount: number };
