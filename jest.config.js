@@ -54,8 +54,6 @@ const cores = availableParallelism();
 const workersOfNpmTest = {
   // Its suites wait for timers half of the time, so it takes five of them to keep two cores busy.
   maxWorkers: cores + 3,
-  // The addon of lmdb keeps each finished suite in memory, and garbage collections then get ever slower.
-  workerIdleMemoryLimit: '200MB',
 };
 
 export default {

@@ -75,7 +75,7 @@ describe('the embedded store and its disk', () => {
       return answers.map(({ status }) => status);
     }
 
-    /** Returns the order of commits and responses, from the commit of the first request to the last response. */
+    /** Returns the order of commits and responses, from the first request's commit on. */
     async function stepsOf(diskUs: number, write: (kask: KaskProcess) => Promise<void>): Promise<string[]> {
       const file = path.join(store.directory, 'system-calls');
       // The key record of sessions without expiry needs no later commit.

@@ -85,7 +85,7 @@ describe('the migration of the embedded store', () => {
       original,
       store.directory,
     ];
-    using disk = spawn(program!, args);
+    using disk = spawn(program, args);
     await once(disk.stdout, 'data');
     const on = (name: string) => `/proc/${disk.pid}/root${at(name)}`;
     await expectRefusal('its disk is full', onDiskOf(disk.pid!));

@@ -125,7 +125,7 @@ export class Database {
     if (format === 0) connection.exec(`${SCHEMA} PRAGMA user_version = ${FORMAT}`);
     // The read opens the write-ahead log.
     connection.exec('PRAGMA journal_mode = WAL; SELECT 1 FROM entries LIMIT 0');
-    // A backup may share the blocks of the reserve, whose removal would then free nothing. So it is made anew.
+    // The reserve is made anew: if a backup shares its blocks, its removal frees nothing.
     if (this.measureSpace().freeBytes > 0) await removeReserve(directory);
   }
 }

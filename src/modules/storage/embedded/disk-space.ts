@@ -1,5 +1,5 @@
-// Keeps room for deletes, which SQLite has to write like any change. Sessions cannot fill the disk. For a disk
-// that another program fills, there is a reserve file, which a delete can remove.
+// Keeps room for deletes, which SQLite has to write like any change. Sessions cannot fill the disk. For a
+// disk that another program fills, there is a reserve file, which a delete can remove.
 import { randomBytes } from 'node:crypto';
 import { statfsSync, statSync } from 'node:fs';
 import { appendFile, open, rm } from 'node:fs/promises';
@@ -40,7 +40,7 @@ export async function extendReserve(directory: string, bytes: number): Promise<v
 
 export async function removeReserve(directory: string): Promise<void> {
   await rm(reserveOf(directory), { force: true });
-  await syncDirectory(directory); // Some file systems free the space only then.
+  await syncDirectory(directory).catch(() => undefined); // Some file systems free the space only then.
 }
 
 export async function syncDirectory(directory: string): Promise<void> {

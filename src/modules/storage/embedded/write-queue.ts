@@ -92,6 +92,7 @@ export class WriteQueue {
   }
 
   private async commitNext(): Promise<void> {
+    await this.writer.verifyFiles();
     const space = this.database.measureSpace();
     if (space.gapBytes > 0) await extendReserve(this.database.directory, space.gapBytes);
     const changes = [...this.waiting.keys().take(MAX_CHANGES_PER_COMMIT)].filter((change) => {

@@ -6,8 +6,8 @@ import type { Database } from './database.js';
 import { WatchedFile } from './watched-file.js';
 import type { Change, Reply, Task } from './writer.worker.js';
 
-/** The size of the write-ahead log, in pages, at which it is copied into the file. SQLite's default. */
-const CHECKPOINT_PAGES = 1_000;
+/** The size of the write-ahead log, in pages, at which it is copied into the file. Writes wait for that. */
+const CHECKPOINT_PAGES = 500;
 const WORKER = new URL(`writer.worker${path.extname(import.meta.url)}`, import.meta.url);
 
 /** Runs one commit or checkpoint at a time in a thread. Confirms a commit only if a restart would find it. */
@@ -30,7 +30,6 @@ export class Writer {
 
   /** Resolves with the result of each change when all are on disk. Rejects with a StorageError. */
   async commit(changes: readonly Change[]): Promise<unknown[]> {
-    await this.verifyFiles();
     const results = await this.run(changes);
     await this.verifyFiles();
     return results;
@@ -53,7 +52,8 @@ export class Writer {
     await this.worker.terminate();
   }
 
-  private async verifyFiles(): Promise<void> {
+  /** Rejects if another program has changed the files. Call this before a commit. */
+  async verifyFiles(): Promise<void> {
     if (this.end) throw this.end;
     const change = this.file.findChange() ?? this.log.findChange();
     if (!change) return;
