@@ -696,6 +696,9 @@ components:
                   The names of changed settings that need a restart, and hashes of the settings that are not secret. Missing if
                   the configuration file is unreadable or invalid.
                 type: object
+              store:
+                description: The state of the embedded store's file, and the keys that its sessions need
+                type: object
     Top:
       description: Writes of the last 10 to 20 minutes in this process
       content:

@@ -15,6 +15,7 @@ import {
   SHAPE_NAMES,
   type ShapedFiles,
 } from '../../harness/http/certificate-shapes.js';
+import { eventually } from '../../harness/poll.js';
 import { Application } from '../../harness/service/application.js';
 import { writeConfig } from '../../harness/service/service.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
@@ -37,9 +38,9 @@ describe.each(SHAPE_NAMES)('certificates with %s', (shape) => {
     return new SettingsSource(file, {}).load();
   }
 
-  async function writeWithClient(kask: Application): Promise<void> {
+  async function writeWithClient(kask: Application, timeoutMs = 30_000): Promise<void> {
     const tls = readPems({ ca: files.ca, ...files.client });
-    const client = new KaskClient({ url: kask.url(''), tls, timeoutMs: 30_000 });
+    const client = new KaskClient({ url: kask.url(''), tls, timeoutMs });
     await client.set('key', 'value').finally(() => client.close());
   }
 
@@ -65,7 +66,9 @@ describe.each(SHAPE_NAMES)('certificates with %s', (shape) => {
 
   it("do not let the Node.js client accept a stranger's server", async () => {
     const kask = await Application.start(settingsWith(files.stranger.server));
-    await expect(writeWithClient(kask)).rejects.toThrow(/unable to get .*issuer certificate/);
+    // The client tries to connect until its timeout, which may end before the first handshake does.
+    const refusal = /unable to get .*issuer certificate/;
+    await eventually(() => expect(writeWithClient(kask, 200)).rejects.toThrow(refusal), 30_000);
   });
 
   it("fail a stranger's handshake if they are required", async () => {

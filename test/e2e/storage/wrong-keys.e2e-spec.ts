@@ -2,15 +2,17 @@ import { appendFileSync } from 'node:fs';
 import path from 'node:path';
 import { Application } from '../../harness/service/application.js';
 import { KaskProcess } from '../../harness/service/kask.js';
-import { readiness, WITH_REASONS } from '../../harness/service/readiness.js';
+import { readiness } from '../../harness/service/readiness.js';
 import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
+import { freePort } from '../../harness/system/free-ports.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
 
 const MARK = 'MARKEDSESSIONKEY';
 const writer = new KeyFileWriter();
 let directory: string;
+let port: number;
 
-beforeEach(() => (directory = temporaryDirectory()));
+beforeEach(async () => ([directory, port] = [temporaryDirectory(), await freePort()]));
 
 /** The settings for one embedded store, with lines such as `value a, row a`, or with `none`. */
 function settingsWith(lines: string): Record<string, unknown> {
@@ -18,7 +20,7 @@ function settingsWith(lines: string): Record<string, unknown> {
   writer.write(key_file, lines.split(', '));
   const encryption = lines === 'none' ? undefined : { key_file };
   return {
-    ...WITH_REASONS,
+    management: { listen_address: '127.0.0.1', listen_port: port },
     storage: 'embedded',
     embedded: { path: path.join(directory, 'data') },
     encryption,
@@ -72,6 +74,12 @@ it('doctor fails for wrong keys, until `namespace empty` has removed their sessi
   const kask = await Application.start(settingsWith('value b, row b'));
   await kask.http.put(kask.path(MARK)).send('Ada').expect(201);
   expect((await run('value b, row b', 'doctor')).stdout).toMatch(/^ok +encryption keys/m);
+});
+
+it('doctor gets the wrong keys from a running service', async () => {
+  await storeWith('value a, row a');
+  await Application.start(settingsWith('value a, row b'));
+  expect((await run('value a, row b', 'doctor')).stdout).toMatch(/^fail +encryption keys: .*`row a`/m);
 });
 
 it('doctor prints the ids with which keys can be declared lost', async () => {

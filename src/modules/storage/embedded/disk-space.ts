@@ -29,7 +29,8 @@ export function measureSpace(file: string, pages: { total: number; free: number 
   // The reserve grows with the file, so that a small store stays small.
   const gap =
     Math.min(spare, Math.ceil((2 * pages.total) / MIB) * MIB) - sizeOf(reserveOf(path.dirname(file)));
-  const roomBytes = Math.max(free / 2, 0) + Math.max(pages.free - MIB, 0);
+  // Some unused pages are left for deletes too.
+  const roomBytes = Math.max(free / 2, 0) + Math.max(pages.free - MIB / 2, 0);
   return { freeBytes: free, roomBytes, gapBytes: gap < free ? gap : 0 };
 }
 
