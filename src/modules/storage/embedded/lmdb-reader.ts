@@ -9,9 +9,11 @@ export type LmdbRow = [key: string, value: Buffer, expiresAt: number];
 /** Format 6 continues a value of this size in parts, of which the last one is shorter. */
 const PART_BYTES = 4_064;
 const BINARY = { keyEncoding: 'binary', encoding: 'binary' } as const;
+/** Adjacent rows are scattered over the file, so reading ahead would only evict what is needed. */
+const OPTIONS = { ...BINARY, noSubdir: false, overlappingSync: false, noReadAhead: true };
 
 function* readRows(directory: string): Generator<LmdbRow> {
-  const root = open<Buffer, Buffer>(directory, { ...BINARY, noSubdir: false, overlappingSync: false });
+  const root = open<Buffer, Buffer>(directory, OPTIONS);
   // A service registers as a reader inside a write transaction, and refuses a file that has a reader.
   const sessions = root.transactionSync(() => {
     if (/^\s*\d+\s/m.test(root.readerList())) throw new Error('another process uses it');
