@@ -238,6 +238,22 @@ describe('the embedded store and its disk', () => {
       expect(kask.stderr).toBe('');
     }, 120_000);
 
+    it('gives up the reserve at a start that cannot create the write-ahead log, as on XFS', async () => {
+      await (await store.start()).stop();
+      const inject = [
+        '-P',
+        path.join(store.directory, 'sessions.db-wal'),
+        '-e',
+        'inject=openat:error=ENOSPC:when=1',
+      ];
+      const calls = path.join(store.directory, 'system-calls');
+      const kask = await store.start({}, { under: ['strace', '-o', calls, ...inject] });
+      expect(await remove(kask, 'key')).toBe(204);
+      process.kill(childOf(kask), 'SIGTERM');
+      await kask.exited;
+      expect(readFileSync(calls, 'utf8')).toContain('ENOSPC');
+    });
+
     it('is named as the reason if the first start fails', async () => {
       const filled = ['sh', '-c', 'cat /dev/zero >"$0/other" 2>&-; exec "$@"', store.directory];
       const kask = store.spawn({}, { under: [...onSmallDisk(store.directory, 1), ...filled] });
