@@ -82,6 +82,7 @@ export class KaskClient {
   );
   readonly #timeoutMs: number;
   readonly #retries: number;
+  #closes = 0;
 
   /** Throws a TypeError if an option is invalid, such as a key with a wrong passphrase. */
   constructor({ url, timeoutMs, retries, tls }: KaskClientOptions) {
@@ -146,6 +147,7 @@ export class KaskClient {
    * `setSecureContext`. Calls in progress can open new ones. A process also exits without this call.
    */
   close(): void {
+    this.#closes++;
     this.#failedLogouts.clear();
     this.#connections.close();
   }
@@ -169,8 +171,10 @@ export class KaskClient {
       this.#queues.get(key) ??
       new KeyQueue(() => this.#queues.get(key) === queue && this.#queues.delete(key));
     this.#queues.set(key, queue);
+    const closes = this.#closes;
     return queue.add({ ...request, timeoutMs, send }).catch((error: unknown) => {
-      if (request.final && error instanceof KaskUnavailable) this.#failedLogouts.add(request.path);
+      const mayRepeat = request.final && error instanceof KaskUnavailable && closes === this.#closes;
+      if (mayRepeat) this.#failedLogouts.add(request.path);
       throw error;
     });
   }

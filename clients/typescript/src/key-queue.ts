@@ -60,8 +60,8 @@ export class KeyQueue {
     else this.#waiting.add(entry);
     this.#advance();
     const maxWaitMs = Math.min(MAX_WAIT_TIMEOUTS * call.timeoutMs, MAX_TIMER_MS);
-    if (this.#waiting.has(entry)) setTimeout(() => this.#giveUp(entry), maxWaitMs).unref();
-    return entry.promise;
+    const timer = this.#waiting.has(entry) ? setTimeout(() => this.#giveUp(entry), maxWaitMs) : undefined;
+    return entry.promise.finally(() => clearTimeout(timer));
   }
 
   /** Sends the waiting calls whose turn has come. */

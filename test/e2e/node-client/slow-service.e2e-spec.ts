@@ -143,6 +143,15 @@ describe('a failed logout', () => {
     expect([applied, jest.getTimerCount()]).toEqual([[], 0]);
   });
 
+  it('is not repeated if close() comes during its call', async () => {
+    serve = hang;
+    void logOut('key');
+    await pass(1_000);
+    client.close();
+    await pass(MINUTE_MS);
+    expect([started.length, jest.getTimerCount()]).toEqual([1, 0]);
+  });
+
   it('is one of at most 10,000, of which 16 a second are tried in an outage', async () => {
     serve = () => ({ ms: 1, status: 503 });
     for (let key = 0; key < 10_001; key++) void logOut(key);
@@ -160,4 +169,12 @@ describe('a failed logout', () => {
     await pass(MINUTE_MS);
     expect(applied).toHaveLength(1);
   });
+});
+
+it('keeps no timer, and so no value, of a write that has waited for its key', async () => {
+  serve = answer;
+  const writes = Promise.all(['one', 'two'].map((value) => client.set('key', value)));
+  await pass(100);
+  await writes;
+  expect(jest.getTimerCount()).toBe(0);
 });
