@@ -82,6 +82,12 @@ describe('says when sessions have moved', () => {
     expect(resultsOf({ previous }, table)).toMatchObject([{ found: `needed until ${daysAgo(-1, 120_000)}` }]);
   });
 
+  it('not before the last recorded session has expired', () => {
+    const previous = { key_file: 'none', until: daysAgo(40) };
+    const results = resultsOf({ previous }, { ...table, previousUntil: now + 50 * DAY_MS });
+    expect(results).toMatchObject([{ found: `needed until ${daysAgo(-50)}` }]);
+  });
+
   it.each([
     [{ ...table, faultWithoutPrevious: 'has sessions' }, 'needed: kask.values has sessions'],
     [{ table: 'kask.values' }, 'not checked: its table cannot be read'],

@@ -6,7 +6,7 @@ import { type KeyFindings, SLACK_MS } from '../../modules/storage/table.store.js
 
 /**
  * Reports when each `previous` can be removed: when the longest TTL has passed since the last renewal there,
- * and a process would start without it. Sessions from before a change of the TTLs can last longer.
+ * and a process would start without it. The key record knows of sessions that last longer.
  */
 export function checkPrevious(
   settings: Settings,
@@ -18,7 +18,7 @@ export function checkPrevious(
     const table = tables.find((each) => each.table === previous.table);
     const ttlSeconds = longestTtl(settings, previous.table, table?.graceSeconds) || Infinity;
     const untilMs = Date.parse(previous.until) + RENEWALS_STAY_MS + ttlSeconds * 1000 + SLACK_MS;
-    return { path, table, untilMs };
+    return { path, table, untilMs: Math.max(untilMs, table?.previousUntil ?? 0) };
   });
   return [...Map.groupBy(needs, ({ path }) => path)].map(([path, group]) => {
     const untilMs = Math.max(...group.map((each) => each.untilMs));

@@ -33,6 +33,8 @@ export interface KeyFindings {
   readonly isRowUnknown?: boolean;
   /** Describes sessions that need a `previous`: without it, a process would not start. */
   readonly faultWithoutPrevious?: string;
+  /** The last recorded expiry of such sessions, which a sample may miss. In milliseconds since the epoch. */
+  readonly previousUntil?: number;
 }
 
 /** What `kask doctor` reports about a store in a file. */

@@ -135,9 +135,9 @@ describe('a site keeps serving, and starts again,', () => {
     await untilNotReady(await start('eqiad', 'value a, row c'), /`row a`/);
   }
 
-  it.each(['value b, row b', 'value a, row b'])('after %s has got in after a TRUNCATE', async (lines) => {
+  it('after a process has got in after a TRUNCATE', async () => {
     await cluster.execute(`TRUNCATE ${TABLE}`);
-    await storeAndDelete(await start('codfw', lines));
+    await storeAndDelete(await start('codfw', 'value b, row b'));
     await expectConflict(site);
     await expectRestart('after');
   });

@@ -204,6 +204,7 @@ describe('a start', () => {
     ['a move to encryption', 'none', 'value a, row a'],
     ['a move from encryption', 'value a, row a', 'none'],
     ['a move to another row secret', 'value a, row a', 'value b, row b'],
+    ['a move that keeps the value key', 'value a, row a', 'value a, row b'],
   ])('serves during %s, and needs `previous` for as long as the old sessions last', async (_, old, next) => {
     await storeWith(old);
     const moving = await start(next, previous(old));
@@ -321,6 +322,14 @@ describe('a start', () => {
     expect(await finished.get('bob')).toEqual(VALUE);
   });
 
+  it('tells doctor until when sessions that the sample misses need `previous`', async () => {
+    await storeWith('none', 2_000 * HOUR);
+    await (await start('value a, row a', previous('none'))).set('bob', 3_000 * HOUR);
+    sampleLimit = 0;
+    const { previousUntil } = await inspect('value a, row a', previous('none'));
+    expect(previousUntil).toBe(Date.now() + (2_000 * HOUR + 60) * 1_000);
+  });
+
   it('confirms nothing while the record cannot be read, and checks it afterwards', async () => {
     await storeWith('value a, row a');
     const read = jest.spyOn(tables, 'readKeyRecord').mockRejectedValue(OUTAGE);
@@ -400,9 +409,12 @@ describe('a table without a record', () => {
     await storeWith('none');
     forgetRecord();
     jest.spyOn(tables, 'writeKeyRecord').mockRejectedValue(OUTAGE);
+    const warn = jest.spyOn(PinoLogger.prototype, 'warn').mockClear();
     const kask = await start('none');
     expect([await kask.get('ada'), await kask.logOut('ada')]).toEqual([VALUE, 'ok']);
     await expect(kask.set('bob')).resolves.toBeUndefined();
+    await poll(kask);
+    expect(warn).toHaveBeenCalledWith(expect.objectContaining({ msg: 'cannot write the key record' }));
   });
 
   it('is served by a refused process after it has been emptied', async () => {
@@ -418,7 +430,6 @@ describe('a table without a record', () => {
 
 describe.each([
   ['value a, row a', 'value b, row b'],
-  ['value a, row a', 'value a, row b'],
   ['value a, row a', 'none'],
   ['none', 'value b, row b'],
 ])('a site with %s, beside a stranger with %s,', (right, wrong) => {
@@ -481,6 +492,20 @@ describe.each([
     await site.probe();
     await expectRestart();
   });
+});
+
+it("a site goes on beside another row secret with the site's value key, and restarts with `lost`", async () => {
+  const site = await start('value a, row a');
+  await site.probe();
+  await (await start('value a, row b')).set('visitor');
+  await site.set('ada');
+  await poll(site);
+  expect([await site.get('ada'), await site.conflicts()]).toEqual([VALUE, 1]);
+  const next = await start('value a, row a');
+  const { message } = (await next.probe().catch((error: unknown) => error)) as Error;
+  appendFileSync(next.file, /lost: \w+/.exec(message)![0]);
+  await next.reload();
+  expect(await next.get('ada')).toEqual(VALUE);
 });
 
 describe('after a canary with one more value key', () => {

@@ -5,7 +5,7 @@ import type { KeyFindings, StoredRow, TableReader } from '../table.store.js';
 import { ROW_PREFIX } from './encrypted-row.js';
 import { readKeys, readValueKeyId } from './encryption-keys.js';
 import { canRead, findKeyFaults, type KeysOfPlaces } from './key-faults.js';
-import { expiryOf, type KeyUse, mergeUses, parseRecord } from './key-record.js';
+import { expiryOf, isCovered, type KeyUse, mergeUses, parseRecord } from './key-record.js';
 
 /**
  * The rule by which a process starts to serve a table: it does so if there are no faults (ADR 0035). An entry
@@ -17,13 +17,12 @@ export async function checkKeys(reader: TableReader, table: string, places: Keys
   const own = recorded.filter((use) => canRead(use, places));
   const isEvident = own.length > 0 && findKeyFaults(recorded, places).length === 0;
   const { sampled, sampleError } = isEvident ? { sampled: [] } : await sampleKeys(reader, table);
-  // Rows do not reveal their row secret. If a value key was used with several, any of them may be right.
-  const ownPairs = own.filter(({ row }) => row);
-  const needed = recorded.filter((use) => hasValueKey(sampled, use) && !hasValueKey(ownPairs, use));
+  // Rows do not reveal their row secret. If a value key was used with several, each of them may be needed.
+  const needed = recorded.filter((use) => hasValueKey(sampled, use));
   // A process that the record does not name also has to fit the rows of which the record says nothing.
   const unrecorded = sampled.filter((use) => !hasValueKey(recorded, use));
   if (own.length === 0) needed.push(...(sampleError ? recorded : unrecorded));
-  return { faults: findKeyFaults(needed, places), recorded, sampled, sampleError };
+  return { faults: findKeyFaults(needed, places), recorded, own, sampled, sampleError };
 }
 
 function hasValueKey(uses: readonly KeyUse[], { value }: KeyUse): boolean {
@@ -49,7 +48,14 @@ export async function inspectKeys(
   const afterMove = previous.some((place) => place.table === table) ? await check(namespaces) : undefined;
   const uses = [...present.recorded, ...present.sampled];
   const isRowUnknown = uses.some(({ value }) => value) && uses.every(({ row }) => !row);
-  return { table, faults: present.faults, isRowUnknown, faultWithoutPrevious: afterMove?.faults[0]?.found };
+  const ofPrevious = afterMove ? present.own.filter((use) => !isCovered(use, afterMove.own)) : [];
+  return {
+    table,
+    faults: present.faults,
+    isRowUnknown,
+    faultWithoutPrevious: afterMove?.faults[0]?.found,
+    previousUntil: Math.max(0, ...ofPrevious.map(({ until }) => until).filter(Number.isFinite)),
+  };
 }
 
 /** Returns the keys that some live sessions need. A scan that fails after some rows is a smaller sample. */

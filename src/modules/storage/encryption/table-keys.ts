@@ -1,5 +1,6 @@
 import type { PinoLogger } from 'nestjs-pino';
 import type { Counter } from 'prom-client';
+import { onceAMinute } from '../../../logging/log-throttle.js';
 import type { RequestContext } from '../request-context.service.js';
 import { StorageError } from '../storage-error.js';
 import { withTimeout } from '../storage-timeout.js';
@@ -41,6 +42,9 @@ export class TableKeys {
   /** When the record is read next, by `performance.now()`. */
   private dueAt = 0;
   private running: Promise<void> | undefined;
+  private readonly logFailedWrite = onceAMinute(({ message: reason }: Error) =>
+    this.reports.logger.warn({ msg: 'cannot write the key record', table: this.table, reason }),
+  );
 
   constructor(
     private readonly table: string,
@@ -57,7 +61,7 @@ export class TableKeys {
     if (this.verdict instanceof StorageError) throw this.verdict;
   }
 
-  /** Checks the table again or updates its record, if that is due. Requests report a storage that fails. */
+  /** Checks the table again or updates its record, if that is due. The probe reports failed reads. */
   poll(): void {
     if (performance.now() >= this.dueAt) this.run().catch(() => undefined);
   }
@@ -130,6 +134,6 @@ export class TableKeys {
     this.recorded = recorded;
     if (mergeUses(this.own).every((use) => isCovered(use, recorded))) return;
     const record = serializeRecord(mergeUses([...recorded, ...this.own]), stored);
-    await this.store.writeKeyRecord(table, record, stored);
+    await this.store.writeKeyRecord(table, record, stored).catch(this.logFailedWrite);
   }
 }
