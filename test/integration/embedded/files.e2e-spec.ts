@@ -7,6 +7,7 @@ import {
   rmSync,
   statSync,
   truncateSync,
+  utimesSync,
 } from 'node:fs';
 import path from 'node:path';
 import { send } from '../../harness/http/send.js';
@@ -55,6 +56,25 @@ describe('the embedded store, when other programs change its files', () => {
     expect(await kask.exited).toBe(IO_ERROR);
     const next = await store.start();
     expect([await get(next, 'user'), String(await get(next, 'later'))]).toEqual([undefined, 'value']);
+  });
+
+  it('loses nothing if the file is touched', async () => {
+    const kask = await startWithCopy();
+    expect(await remove(kask, 'user')).toBe(204);
+    utimesSync(at('sessions.db'), 0, 0);
+    expect(await kask.exited).toBe(IO_ERROR);
+    const next = await store.start();
+    expect([await get(next, 'user'), String(await get(next, 'later'))]).toEqual([undefined, 'value']);
+  });
+
+  it('mixes no commits into a backup that is copied over the file', async () => {
+    const kask = await startWithCopy();
+    for (let i = 0; i < 150; i++) await put(kask, `key${i}`, Buffer.alloc(20_000));
+    copyFileSync(at('copy'), at('sessions.db'));
+    expect(await kask.exited).toBe(IO_ERROR);
+    expect(await store.spawn({}, { args: ['doctor'] }).exited).toBe(0);
+    const next = await store.start();
+    expect([String(await get(next, 'user')), await get(next, 'later')]).toEqual(['value', undefined]);
   });
 
   it('leaves a renamed file whole, and adds nothing to the one that replaces it', async () => {

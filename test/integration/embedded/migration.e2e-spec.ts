@@ -112,6 +112,7 @@ describe('the migration of the embedded store', () => {
     await kask.stop();
     copyFileSync(original, at('data.mdb'));
     await expectRefusal('it has sessions.db and data.mdb');
+    expect(await store.spawn({}, { args: ['doctor'] }).exited).toBe(1);
     rmSync(at('data.mdb'));
     expect(await get(await store.start(), keyOf(0))).toBeUndefined();
   });

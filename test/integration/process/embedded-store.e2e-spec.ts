@@ -11,8 +11,9 @@ import { REPOSITORY } from '../../harness/repository.js';
 const CANNOT_START = 70;
 
 describe('the embedded store', () => {
-  const store = EmbeddedStore.forEachTest();
+  // The store exits when its directory is removed, so this hook has to run first.
   afterEach(() => Application.stopRunning());
+  const store = EmbeddedStore.forEachTest();
 
   it('keeps a large value with a long key after kill -9', async () => {
     const key = '\u{1F511}'.repeat(256);

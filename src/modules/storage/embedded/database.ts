@@ -91,6 +91,13 @@ export class Database {
     return this.first<{ n: number }>(table === undefined ? [all] : [`${all} WHERE table_name = ?`, table])!.n;
   }
 
+  /** Reads the whole file, and sets `isDamaged` if its structure is. */
+  checkIntegrity(): void {
+    this.first(['PRAGMA shrink_memory']);
+    const result = this.first<{ integrity_check: string }>(['PRAGMA integrity_check(1)']);
+    this.isDamaged = result?.integrity_check !== 'ok';
+  }
+
   measureSpace(): Space {
     return measureSpace(this.file, this.first([PAGES])!);
   }
@@ -118,7 +125,10 @@ export class Database {
     const format = connection.prepare('PRAGMA user_version').get()?.user_version as number;
     if (format !== 0 && format !== FORMAT) throw new Error(`it has format ${format}, and not ${FORMAT}`);
     if (existsSync(path.join(directory, LMDB_FILE))) {
-      if (format !== 0) throw new Error(`it has ${DATABASE_FILE} and ${LMDB_FILE}: remove the outdated one`);
+      if (format !== 0)
+        throw new Error(
+          `it has ${DATABASE_FILE} and ${LMDB_FILE}: remove the one that was used less recently`,
+        );
       onMigration?.();
       await migrate(directory, connection);
     }

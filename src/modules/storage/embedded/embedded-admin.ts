@@ -12,7 +12,6 @@ import { WriteQueue } from './write-queue.js';
 /** A commit has to fit into the room for deletes. */
 const EMPTY_SOME = `DELETE FROM entries WHERE rowid IN
   (SELECT rowid FROM entries WHERE table_name = ? LIMIT 200) RETURNING 1`;
-const CHECK = 'PRAGMA integrity_check(1)';
 type Tables = { describe(table: string): string; empty(table: string): Promise<void> };
 
 /** Everything that commands do with the embedded store. They import no other file of this folder. */
@@ -32,7 +31,7 @@ export class EmbeddedAdmin {
   /** Reads the whole file, which blocks the event loop. */
   async inspect(): Promise<StoreFindings> {
     using database = await this.open();
-    database.isDamaged = database.first<{ integrity_check: string }>([CHECK])?.integrity_check !== 'ok';
+    database.checkIntegrity();
     database.scan(['SELECT * FROM entries'], () => undefined); // Compares the checksums.
     return await inspectStore(database, this.settings);
   }
@@ -52,8 +51,12 @@ export class EmbeddedAdmin {
 
   /** Never migrates, because the new file would belong to the user of the command. */
   private async open(): Promise<Database> {
-    if (!existsSync(path.join(this.directory, LMDB_FILE))) return Database.open(this.directory);
-    const reason = `the embedded store has a ${LMDB_FILE}, which only the start of the service migrates`;
-    throw new StorageError('unavailable', reason, { code: 'not_migrated' });
+    if (!existsSync(this.file)) refuseMigration();
+    return Database.open(this.directory, refuseMigration);
   }
+}
+
+function refuseMigration(): never {
+  const reason = `the embedded store has a ${LMDB_FILE}, which only the start of the service migrates`;
+  throw new StorageError('unavailable', reason, { code: 'not_migrated' });
 }

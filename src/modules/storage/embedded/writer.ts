@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import { rmSync } from 'node:fs';
 import path from 'node:path';
 import { Worker } from 'node:worker_threads';
 import { StorageError } from '../storage-error.js';
@@ -59,6 +60,11 @@ export class Writer {
     if (!change) return;
     // The open file then has all commits, and a restart cannot apply them to another file.
     if (!change.isOverwritten) await this.run('TRUNCATE').catch(() => undefined);
+    else {
+      // A restart needs the log if the file was only touched, but must not mix it into other content.
+      await Promise.try(() => this.database.checkIntegrity()).catch(() => undefined);
+      if (this.database.isDamaged) rmSync(`${this.database.file}-wal`, { force: true });
+    }
     throw this.lose(change.reason);
   }
 
