@@ -89,10 +89,13 @@ describe('the embedded store, when other programs change its files', () => {
     expect(String(await get(await store.start(), 'later'))).toBe('value');
   });
 
-  it('leaves a new directory to the process that uses it', async () => {
+  it.each([
+    ['directory', () => rmSync(store.directory, { recursive: true })],
+    ['file', () => renameSync(at('copy'), at('sessions.db'))],
+  ])('leaves a new %s to the process that uses it', async (_, replace) => {
     const first = await startWithCopy();
     first.signal('SIGSTOP');
-    rmSync(store.directory, { recursive: true });
+    replace();
     const second = await store.start();
     expect(await put(second, 'late', 'value')).toBe(201);
     first.signal('SIGCONT');

@@ -56,14 +56,16 @@ export class Writer {
   /** Rejects if another program has changed the files. Call this before a commit. */
   async verifyFiles(): Promise<void> {
     if (this.end) throw this.end;
-    const change = this.file.findChange() ?? this.log.findChange();
+    const changes = [this.file.findChange(), this.log.findChange()];
+    const change = changes.find(Boolean);
     if (!change) return;
-    // The open file then has all commits, and a restart cannot apply them to another file.
-    if (!change.isOverwritten) await this.run('TRUNCATE').catch(() => undefined);
-    else {
+    if (changes[0]?.isOverwritten) {
       // A restart needs the log if the file was only touched, but must not mix it into other content.
       await Promise.try(() => this.database.checkIntegrity()).catch(() => undefined);
       if (this.database.isDamaged) rmSync(`${this.database.file}-wal`, { force: true });
+    } else if (!changes[1]?.isOverwritten) {
+      // The open file then has all commits, and a restart cannot apply them to another file.
+      await this.run('TRUNCATE').catch(() => undefined);
     }
     throw this.lose(change.reason);
   }
