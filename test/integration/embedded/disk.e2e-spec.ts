@@ -3,6 +3,7 @@ import { chmodSync, copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../../harness/poll.js';
+import { fillStore } from '../../harness/storage/embedded-file.js';
 import { EmbeddedStore, get, outcome, put, remove } from '../../harness/storage/embedded-store.js';
 import type { KaskProcess } from '../../harness/service/kask.js';
 import { metric } from '../../harness/monitoring/metrics.js';
@@ -288,6 +289,25 @@ describe('the embedded store and its disk', () => {
       },
       60_000,
     );
+
+    it('can be emptied with `namespace empty`', async () => {
+      await fillStore(store.directory, 5_000);
+      const mountPoint = path.join(store.directory, 'small');
+      mkdirSync(mountPoint);
+      const fillDisk =
+        'cp "$0/../sessions.db" "$0" && head -c 2M /dev/zero >"$0/reserve"; cat /dev/zero >"$0/other"';
+      const under = [
+        ...onSmallDisk(mountPoint, MEBIBYTES),
+        'sh',
+        '-c',
+        `${fillDisk}; "$@" && "$@"`,
+        mountPoint,
+      ];
+      const args = ['namespace', 'empty', 'other', '--yes'];
+      const command = store.spawn({ embedded: { path: mountPoint } }, { args, under });
+      expect(await command.exited).toBe(0);
+      expect(command.stdout.match(/[\d,]+ sessions in/g)).toEqual(['5,000 sessions in', '0 sessions in']);
+    }, 60_000);
 
     it('leaves files that work on a larger disk', async () => {
       const kask = await store.start({}, { under: onSmallDisk(store.directory, MEBIBYTES) });

@@ -9,9 +9,10 @@ import { LMDB_FILE } from './migration.js';
 import { keyRecordRow, statements } from './statements.js';
 import { WriteQueue } from './write-queue.js';
 
-/** A commit has to fit into the room for deletes. */
+/** The order of the file changes the fewest pages. A commit must fit on a full disk. */
 const EMPTY_SOME = `DELETE FROM entries WHERE rowid IN
-  (SELECT rowid FROM entries WHERE table_name = ? LIMIT 200) RETURNING 1`;
+  (SELECT rowid FROM entries NOT INDEXED WHERE table_name = ? AND rowid > ? ORDER BY rowid LIMIT 1000)
+  RETURNING rowid`;
 type Tables = { describe(table: string): string; empty(table: string): Promise<void> };
 
 /** Everything that commands do with the embedded store. They import no other file of this folder. */
@@ -43,7 +44,8 @@ export class EmbeddedAdmin {
     return use({
       describe: (table) => `${database.count(table).toLocaleString('en')} sessions in ${this.directory}`,
       async empty(table) {
-        while (await writes.write({ statements: [[EMPTY_SOME, table]] }));
+        let deleted: { rowid: number } | undefined = { rowid: 0 };
+        while (deleted) deleted = await writes.write({ statements: [[EMPTY_SOME, table, deleted.rowid]] });
         await writes.write({ statements: [statements.delete(keyRecordRow(table))] });
       },
     }).finally(() => writes.close());
