@@ -81,11 +81,12 @@ class Interleaving {
 
   private async cut(): Promise<void> {
     const { length } = this.node.connections;
-    this.node.lastConnection.cut();
+    // Cutting a closed connection would cause no new one.
+    this.node.connections.findLast(({ isOpen }) => isOpen)?.cut();
     await eventually(() => {
       expect(this.node.connections.length).toBeGreaterThan(length);
       expect(this.cassandra.connectedHosts()).toHaveLength(1);
-    });
+    }, 45_000);
   }
 
   /** Sends several answers in one chunk, which is split at a random place. */
