@@ -95,8 +95,9 @@ export class MisbehavingNode {
     return (this.server.address() as AddressInfo).port;
   }
 
+  /** Prefers an open one, because a later connection may have been only a brief check of the node. */
   get lastConnection(): ClientConnection {
-    return this.connections.at(-1) as ClientConnection;
+    return this.connections.findLast(({ socket }) => !socket.destroyed) ?? this.connections.at(-1)!;
   }
 
   get openConnections(): number {

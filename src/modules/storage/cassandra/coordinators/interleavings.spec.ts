@@ -81,8 +81,7 @@ class Interleaving {
 
   private async cut(): Promise<void> {
     const { length } = this.node.connections;
-    // Cutting a closed connection would cause no new one.
-    this.node.connections.findLast(({ isOpen }) => isOpen)?.cut();
+    this.node.lastConnection.cut();
     await eventually(() => {
       expect(this.node.connections.length).toBeGreaterThan(length);
       expect(this.cassandra.connectedHosts()).toHaveLength(1);
