@@ -54,6 +54,8 @@ const cores = availableParallelism();
 const workersOfNpmTest = {
   // Its suites wait for timers half of the time, so it takes five of them to keep two cores busy.
   maxWorkers: cores + 3,
+  // Finished suites stay in memory, and garbage collections then get ever slower.
+  workerIdleMemoryLimit: '200MB',
 };
 
 export default {
