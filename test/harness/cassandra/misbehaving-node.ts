@@ -95,7 +95,10 @@ export class MisbehavingNode {
     return (this.server.address() as AddressInfo).port;
   }
 
-  /** Prefers an open one, because a later connection may have been only a brief check of the node. */
+  /**
+   * Returns the last open connection, or the last one if all are closed. Kask also opens brief connections to
+   * check a node, so the newest connection is not always the driver's.
+   */
   get lastConnection(): ClientConnection {
     return this.connections.findLast(({ socket }) => !socket.destroyed) ?? this.connections.at(-1)!;
   }

@@ -17,6 +17,8 @@ const TABLE = 'kask.values';
 const ROUNDS = 8;
 const STEPS = 250;
 const LONG_MS = 20_000;
+/** Below Jest's timeout, so that a missing reconnection fails with its own message. */
+const RECONNECT_MS = 45_000;
 const UNPREPARED = 0x2500;
 const OVERLOADED = 0x1001;
 const ERRORS = [0x0000, OVERLOADED, 0x1002, 0x2200];
@@ -85,7 +87,7 @@ class Interleaving {
     await eventually(() => {
       expect(this.node.connections.length).toBeGreaterThan(length);
       expect(this.cassandra.connectedHosts()).toHaveLength(1);
-    }, 45_000);
+    }, RECONNECT_MS);
   }
 
   /** Sends several answers in one chunk, which is split at a random place. */
