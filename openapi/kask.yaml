@@ -18,7 +18,7 @@ servers:
 security: []
 tags:
   - name: sessions
-    description: Read, write, renew, delete and lock sessions
+    description: Read, write, renew, delete and lock sessions, and list and end those of an owner
   - name: operation
     description: Health checks, metrics and this document
 
@@ -152,6 +152,9 @@ paths:
       parameters:
         - $ref: '#/components/parameters/KaskTtl'
         - $ref: '#/components/parameters/HeldLock'
+        - $ref: '#/components/parameters/KaskOwner'
+        - $ref: '#/components/parameters/KaskPrefix'
+        - $ref: '#/components/parameters/FinalForOwner'
       requestBody:
         description: The value. Kask stores it byte for byte and ignores its Content-Type.
         required: true
@@ -186,7 +189,7 @@ paths:
         '500':
           $ref: '#/components/responses/ServerError'
         '503':
-          $ref: '#/components/responses/LockUnavailable'
+          $ref: '#/components/responses/MetadataUnavailable'
         '504':
           $ref: '#/components/responses/GatewayTimeout'
     put:
@@ -196,6 +199,9 @@ paths:
       parameters:
         - $ref: '#/components/parameters/KaskTtl'
         - $ref: '#/components/parameters/HeldLock'
+        - $ref: '#/components/parameters/KaskOwner'
+        - $ref: '#/components/parameters/KaskPrefix'
+        - $ref: '#/components/parameters/FinalForOwner'
       requestBody:
         description: The value. Kask stores it byte for byte and ignores its Content-Type.
         required: true
@@ -230,7 +236,7 @@ paths:
         '500':
           $ref: '#/components/responses/ServerError'
         '503':
-          $ref: '#/components/responses/LockUnavailable'
+          $ref: '#/components/responses/MetadataUnavailable'
         '504':
           $ref: '#/components/responses/GatewayTimeout'
     patch:
@@ -243,6 +249,9 @@ paths:
       parameters:
         - $ref: '#/components/parameters/KaskTtl'
         - $ref: '#/components/parameters/HeldLock'
+        - $ref: '#/components/parameters/KaskOwner'
+        - $ref: '#/components/parameters/KaskPrefix'
+        - $ref: '#/components/parameters/FinalForOwner'
       responses:
         '204':
           $ref: '#/components/responses/Renewed'
@@ -267,7 +276,7 @@ paths:
         '500':
           $ref: '#/components/responses/ServerError'
         '503':
-          $ref: '#/components/responses/Unavailable'
+          $ref: '#/components/responses/MetadataUnavailable'
         '504':
           $ref: '#/components/responses/GatewayTimeout'
     delete:
@@ -343,7 +352,7 @@ paths:
         '500':
           $ref: '#/components/responses/ServerError'
         '503':
-          $ref: '#/components/responses/LockUnavailable'
+          $ref: '#/components/responses/MetadataUnavailable'
         '504':
           $ref: '#/components/responses/GatewayTimeout'
 
@@ -377,7 +386,84 @@ paths:
         '500':
           $ref: '#/components/responses/ServerError'
         '503':
-          $ref: '#/components/responses/LockUnavailable'
+          $ref: '#/components/responses/MetadataUnavailable'
+        '504':
+          $ref: '#/components/responses/GatewayTimeout'
+
+  /sessions/v1/{key}/list:
+    parameters:
+      - $ref: '#/components/parameters/PrefixPattern'
+      - $ref: '#/components/parameters/RequestId'
+    post:
+      operationId: listSessions
+      summary: Lists the sessions of an owner
+      description: Returns the live sessions in the datacenter in use, as far as the client has the permission `read` for them.
+      tags: [sessions]
+      x-monitor: false
+      parameters:
+        - $ref: '#/components/parameters/WantedOwner'
+      responses:
+        '200':
+          $ref: '#/components/responses/Sessions'
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/NotAuthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+        '404':
+          $ref: '#/components/responses/WrongPath'
+        '408':
+          $ref: '#/components/responses/RequestTimeout'
+        '422':
+          $ref: '#/components/responses/TooManySessions'
+        '429':
+          $ref: '#/components/responses/OverBudget'
+        '431':
+          $ref: '#/components/responses/HeadersTooLarge'
+        '500':
+          $ref: '#/components/responses/ServerError'
+        '503':
+          $ref: '#/components/responses/MetadataUnavailable'
+        '504':
+          $ref: '#/components/responses/GatewayTimeout'
+
+  /sessions/v1/{key}/end:
+    parameters:
+      - $ref: '#/components/parameters/PrefixPattern'
+      - $ref: '#/components/parameters/RequestId'
+    post:
+      operationId: endSessions
+      summary: Deletes the sessions of an owner
+      description: >-
+        Deletes them in every datacenter, as far as the client has the permission `delete` for them. After a failure, Kask goes
+        on with the other sessions, and then reports it. The request can be repeated, and can take longer than others.
+      tags: [sessions]
+      x-monitor: false
+      parameters:
+        - $ref: '#/components/parameters/WantedOwner'
+        - $ref: '#/components/parameters/KaskExcept'
+      responses:
+        '200':
+          $ref: '#/components/responses/Ended'
+        '400':
+          $ref: '#/components/responses/BadRequest'
+        '401':
+          $ref: '#/components/responses/NotAuthorized'
+        '403':
+          $ref: '#/components/responses/Forbidden'
+        '404':
+          $ref: '#/components/responses/WrongPath'
+        '408':
+          $ref: '#/components/responses/RequestTimeout'
+        '429':
+          $ref: '#/components/responses/OverBudget'
+        '431':
+          $ref: '#/components/responses/HeadersTooLarge'
+        '500':
+          $ref: '#/components/responses/ServerError'
+        '503':
+          $ref: '#/components/responses/MetadataUnavailable'
         '504':
           $ref: '#/components/responses/GatewayTimeout'
 
@@ -559,6 +645,50 @@ components:
         type: string
         enum: ['true', 'false']
         default: 'false'
+    PrefixPattern:
+      name: key
+      in: path
+      required: true
+      description: The `Kask-Prefix` of the sessions, followed by `*`
+      schema:
+        type: string
+        pattern: \*$
+      example: 'sess:*'
+    KaskOwner:
+      name: Kask-Owner
+      in: header
+      description: The owner of the session, percent-encoded, at most 1,024 bytes. A write with an empty owner removes it.
+      schema:
+        type: string
+    WantedOwner:
+      name: Kask-Owner
+      in: header
+      required: true
+      description: The owner, percent-encoded.
+      schema:
+        type: string
+        minLength: 1
+      example: alice
+    KaskPrefix:
+      name: Kask-Prefix
+      in: header
+      description: With an owner, the start of the application's keys, percent-encoded. Empty by default.
+      schema:
+        type: string
+    FinalForOwner:
+      name: Kask-Final
+      in: header
+      description: With an owner, `true` makes `/end` close the key.
+      schema:
+        type: string
+        enum: ['true', 'false']
+        default: 'false'
+    KaskExcept:
+      name: Kask-Except
+      in: header
+      description: The keys to keep, percent-encoded and separated by commas.
+      schema:
+        type: string
     KaskLock:
       name: Kask-Lock
       in: header
@@ -635,6 +765,39 @@ components:
       description: The client has the lock. The key has no value, or the client has asked for none.
     Unlocked:
       description: The token has no lock any more
+    Sessions:
+      description: The sessions of the owner, in no particular order
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [sessions]
+            additionalProperties: false
+            properties:
+              sessions:
+                type: array
+                items:
+                  type: object
+                  required: [key, ttl]
+                  additionalProperties: false
+                  properties:
+                    key:
+                      type: string
+                    ttl:
+                      description: Seconds until the session expires; 0 means no expiry
+                      type: integer
+    Ended:
+      description: No datacenter has a session of the owner any more that was confirmed before the request
+      content:
+        application/json:
+          schema:
+            type: object
+            required: [ended]
+            additionalProperties: false
+            properties:
+              ended:
+                description: The number of sessions that were live in the datacenter in use
+                type: integer
     DeletePending:
       description: >-
         The session is deleted in one datacenter. Kask repeats the delete until every other datacenter has acknowledged it, so
@@ -847,6 +1010,19 @@ components:
                     enum: ['https://www.mediawiki.org/wiki/Kask/errors/unsupported_media_type']
                   title:
                     enum: ['Unsupported media type']
+    TooManySessions:
+      description: >-
+        The owner's index has more than 10,000 entries. `/end` still works.
+      content:
+        application/problem+json:
+          schema:
+            allOf:
+              - $ref: '#/components/schemas/Problem'
+              - properties:
+                  type:
+                    enum: ['https://www.mediawiki.org/wiki/Kask/errors/too_many_sessions']
+                  title:
+                    enum: ['Too many sessions']
     Locked:
       description: >-
         Another client has the lock. Ask again at once, or after `Retry-After` if the response has it.
@@ -926,9 +1102,9 @@ components:
                     enum: ['https://www.mediawiki.org/wiki/Kask/errors/unavailable']
                   title:
                     enum: ['Service unavailable']
-    LockUnavailable:
+    MetadataUnavailable:
       description: >-
-        With a lock, `table_missing` means that Cassandra lacks the metadata table, or that Kask may not use it.
+        With a lock or an owner, `table_missing` means that Cassandra lacks the metadata table, or that Kask may not use it.
       headers:
         Retry-After:
           $ref: '#/components/headers/RetryAfter'

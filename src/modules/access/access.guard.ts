@@ -6,7 +6,7 @@ import { PinoLogger } from 'nestjs-pino';
 import type { Counter } from 'prom-client';
 import type { Permission } from '../../config/sections/authorization-settings.js';
 import { isAuthenticationRequired, Settings } from '../../config/settings.js';
-import type { Exchange } from '../../http/exchange.js';
+import type { Exchange, NamedSession } from '../../http/exchange.js';
 import { ProblemException } from '../../http/problems/problem.exception.js';
 import { clientLineThrottle, type LogThrottle } from '../../logging/log-throttle.js';
 import { Public, Requires } from './access.decorators.js';
@@ -86,6 +86,13 @@ export class AccessGuard implements CanActivate {
     }
     if (!isManagement) this.recordUse(client);
     return true;
+  }
+
+  /** Whether the client of an accepted request also has a permission for another session. */
+  allows(exchange: Exchange, permission: Permission, session: NamedSession): boolean {
+    return (
+      this.isOpen || Boolean(this.clients.identifyClient(exchange).permissions?.allows(permission, session))
+    );
   }
 
   /** Replaces the permissions of all clients, also on open connections. */

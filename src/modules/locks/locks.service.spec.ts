@@ -94,7 +94,7 @@ function startProcess({ tables = ['kask.values'], connections = 4_000 } = {}) {
     stub<SessionRepository>({
       findRows: ({ key }) => Promise.resolve(tables.map((table) => ({ table, key }))),
     }),
-    stub<LimitsService>({ tryLock: (_, attempt) => attempt() }),
+    stub<LimitsService>({ useMetadata: (_, attempt) => attempt() }),
     new LockQueues(shedding),
     new LockReleases(shedding, contexts),
     timestamps,

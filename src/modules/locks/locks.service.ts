@@ -124,7 +124,7 @@ export class LocksService implements OnApplicationShutdown {
     request: LimitedRequest,
     { turn, until }: { turn: Turn; until: number },
   ): Promise<void> {
-    while (!(await this.limits.tryLock(request, () => contender.tryLock()))) {
+    while (!(await this.limits.useMetadata(request, () => contender.tryLock()))) {
       const now = this.timestamps.now();
       const waitedMs = (now - Math.max(contender.heldSince ?? now, request.context.timestamp)) / 1_000;
       const pauseMs = Math.min(Math.max(waitedMs * PAUSE.share, PAUSE.minMs), PAUSE.maxMs);

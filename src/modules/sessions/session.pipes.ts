@@ -6,14 +6,13 @@ import type { Exchange } from '../../http/exchange.js';
 import { ClientDisconnectedException, ProblemException } from '../../http/problems/problem.exception.js';
 import { LimitsService } from '../limits/limits.service.js';
 import { HeldLockPipe } from './lock.pipes.js';
+import { parseFinal, parseOwnership } from './owner.pipes.js';
 import { requireSession } from './session-param.decorator.js';
 import type { Deletion, Renewal, Write } from './sessions.service.js';
 
 /** The TTL of a session in seconds, in requests and responses; 0 means that it never expires. */
 export const TTL_HEADER = 'kask-ttl';
-const FINAL_HEADER = 'kask-final';
 
-const NOT_BOOLEAN = new ProblemException('bad_request', 'Kask-Final must be true or false');
 const CONDITIONAL = new ProblemException('bad_request', 'If-Match and If-None-Match are not supported');
 const PARTIAL = new ProblemException('bad_request', 'Content-Range is not supported: send the whole value');
 const EMPTY_BODY = new ProblemException('bad_request', 'The request body is empty');
@@ -32,7 +31,7 @@ export const Parsed = createParamDecorator(
 );
 
 /**
- * Parses the value, `Kask-TTL` and `Kask-Lock` of a POST or PUT. Rejects with a ProblemException for an
+ * Parses the value and the headers of a POST or PUT. Rejects with a ProblemException for an
  * invalid header, a precondition, a range or an empty body (400), and for a value that exceeds
  * `max_value_bytes` (413) or the buffer budget (503). Rejects with an OverBudgetError above the write budget
  * (429).
@@ -49,7 +48,7 @@ export class WritePipe implements PipeTransform<Exchange, Promise<Write>> {
     const { namespace } = requireSession(exchange);
     body.allowUnread(namespace.max_value_bytes);
     const lock = this.heldLock.releaseAtEnd(exchange);
-    const ttlSeconds = parseTtl(headers, namespace);
+    const [ttlSeconds, ownership] = [parseTtl(headers, namespace), parseOwnership(exchange)];
     assertNoPreconditions(headers);
     // The fragment would replace the whole session (RFC 9110 section 14.5).
     if (headers['content-range'] !== undefined) throw PARTIAL;
@@ -58,13 +57,13 @@ export class WritePipe implements PipeTransform<Exchange, Promise<Write>> {
       admit: (bytes) => this.limits.assertWithinBudget(namespace, bytes),
     });
     if (value.length === 0) throw EMPTY_BODY;
-    return { value, ttlSeconds, lock };
+    return { value, ttlSeconds, lock, ownership };
   }
 }
 
 /**
- * Parses `Kask-TTL` of a PATCH. Rejects with a ProblemException for an invalid TTL or a precondition (400),
- * and for a body (413, 415).
+ * Parses the headers of a PATCH. Rejects with a ProblemException for an invalid header or a precondition
+ * (400), and for a body (413, 415).
  */
 @Injectable()
 export class RenewalPipe implements PipeTransform<Exchange, Promise<Renewal>> {
@@ -77,7 +76,7 @@ export class RenewalPipe implements PipeTransform<Exchange, Promise<Renewal>> {
     const { length } = await body.read({ maxBytes: namespace.max_value_bytes });
     if (length > 0) throw PATCH_WITH_BODY;
     assertNoPreconditions(headers);
-    return { ttlSeconds: parseTtl(headers, namespace) };
+    return { ttlSeconds: parseTtl(headers, namespace), ownership: parseOwnership(exchange) };
   }
 }
 
@@ -99,9 +98,7 @@ export class DeletionPipe implements PipeTransform<Exchange, Promise<Deletion>> 
       if (!(error instanceof ClientDisconnectedException && body.isComplete)) throw error;
     });
     assertNoPreconditions(headers);
-    const final = headers[FINAL_HEADER] ?? 'false';
-    if (final !== 'true' && final !== 'false') throw NOT_BOOLEAN;
-    return { isFinal: final === 'true' };
+    return { isFinal: parseFinal(headers) };
   }
 }
 

@@ -1,11 +1,12 @@
 import { ProblemException, PROBLEMS } from '../../http/problems/problem.exception.js';
 import { OverBudgetError } from '../limits/over-budget.error.js';
 import { LockedError, LockLostError } from '../locks/lock-errors.js';
-import { TableMissingError } from '../storage/claim.store.js';
+import { TooManySessionsError } from '../owners/owners.service.js';
+import { TableMissingError } from '../storage/metadata.store.js';
 import { StorageError } from '../storage/storage-error.js';
 
 /**
- * Returns the problem for an error of the storage, the limits or the locks, which know nothing of HTTP.
+ * Returns the problem for an error of the storage, limits, locks or owners, which know nothing of HTTP.
  * Returns undefined for any other error.
  */
 export function toStorageProblem(error: unknown): ProblemException | undefined {
@@ -18,6 +19,7 @@ export function toStorageProblem(error: unknown): ProblemException | undefined {
       headers: error.hasWaited ? {} : { 'retry-after': '1' },
     });
   if (error instanceof LockLostError) return new ProblemException('lock_lost');
+  if (error instanceof TooManySessionsError) return new ProblemException('too_many_sessions');
   if (error instanceof TableMissingError) {
     const reason = `${PROBLEMS.table_missing.detail}: ${error.message}`;
     return new ProblemException('table_missing', undefined, { reason });

@@ -22,9 +22,6 @@ export interface Claim {
   readonly ttlSeconds: number;
 }
 
-/** The store has no table for claims, or Kask may not use it. The storage itself works. */
-export class TableMissingError extends Error {}
-
 /**
  * Stores the claims of locks. `test/contract` tests every implementation against these rules:
  * - Each operation settles by the deadline of its context. It rejects with a StorageError or a

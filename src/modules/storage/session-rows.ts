@@ -34,6 +34,18 @@ export function listRows(sessionKey: string, places: readonly Place[]): SessionR
   });
 }
 
+/**
+ * Returns the rows that name and encrypt the index of an owner. No session has their key, because it contains
+ * NUL. They encrypt with the row secret, because an entry can outlast its session, and so its value key.
+ */
+export function listOwnerRows(owner: string, places: readonly Place[]): SessionRow[] {
+  const withRowSecret = places.map(({ keyFile, ...place }) => ({
+    ...place,
+    keyFile: keyFile && { keys: { ...keyFile.keys, values: [keyFile.keys.row] } },
+  }));
+  return listRows(`\0${owner}`, withRowSecret);
+}
+
 /** Returns a row that is not encrypted. Its value is that of the client. */
 function plainRow(key: string, { table, writtenFrom }: Place): SessionRow {
   return { key, table, writtenFrom, keys: {}, encrypt: (value) => value, decrypt: (value) => ({ value }) };

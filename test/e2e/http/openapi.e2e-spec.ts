@@ -25,9 +25,9 @@ const UNDOCUMENTED_HEADERS = ['content-type', 'content-length', 'date', 'connect
 
 /**
  * A test cannot make the service return these without Cassandra. Documents of errors are compared with the
- * table of problems.
+ * table of problems. The 422 needs thousands of sessions, and is in owners.e2e-spec.ts.
  */
-const NOT_PRODUCED = / (202|408|500|504)$|^(get|head) .* 429$|lock 429$/i;
+const NOT_PRODUCED = / (202|408|422|500|504)$|^(get|head) .* 429$|(lock|list|end) 429$/i;
 
 type Schema = Record<string, unknown>;
 
@@ -75,6 +75,7 @@ const NEIGHBOUR = { 'X-Forwarded-Client-Cert': forwardedAs('spiffe://prod/neighb
 const OTHER_VALUE = { 'If-Match': '"another"' };
 const OVERFLOW = { 'X-Overflow': 'x'.repeat(17_000) };
 const TOKEN = { 'Kask-Lock': 'a-token-of-the-client' };
+const OWNER = { 'Kask-Owner': 'alice' };
 const NOT_HTTP = { 'Content-Length': 'none' };
 
 const session = (method: string, key: string, status: number, more: Partial<Case> = {}): Case => ({
@@ -84,7 +85,7 @@ const session = (method: string, key: string, status: number, more: Partial<Case
   status,
   ...more,
 });
-const lock = (action: string, key: string, status: number, more: Partial<Case> = {}): Case =>
+const post = (action: string, key: string, status: number, more: Partial<Case> = {}): Case =>
   session('POST', `${key}/${action}`, status, { path: `${KEY_PATH}/${action}`, headers: TOKEN, ...more });
 const endpoint = (target: string, status: number, more: Partial<Case> = {}): Case => ({
   path: target,
@@ -130,17 +131,27 @@ const CASES: Case[] = [
   session('PATCH', 'a:lock', 429, { stored: 'x'.repeat(100) }),
   session('DELETE', 'absent', 204),
   ...['lock', 'unlock'].flatMap((action) => [
-    lock(action, 'absent', 204),
-    lock(action, 'a', 400, { headers: {} }),
-    lock(action, 'a/b', 404),
-    lock(action, 'a', 405, { method: 'GET' }),
-    lock(action, 'a', 431, { headers: OVERFLOW }),
-    lock(action, 'a', 401, { service: 'guarded' }),
-    lock(action, 'a', 403, { service: 'guarded', headers: NEIGHBOUR }),
-    lock(action, 'a', 503, { service: 'unavailable' }),
+    post(action, 'absent', 204),
+    post(action, 'a', 400, { headers: {} }),
+    post(action, 'a/b', 404),
+    post(action, 'a', 405, { method: 'GET' }),
+    post(action, 'a', 431, { headers: OVERFLOW }),
+    post(action, 'a', 401, { service: 'guarded' }),
+    post(action, 'a', 403, { service: 'guarded', headers: NEIGHBOUR }),
+    post(action, 'a', 503, { service: 'unavailable' }),
   ]),
-  lock('lock', 'present', 200, { stored: 'x' }),
-  lock('lock', 'taken', 423, { isLocked: true }),
+  ...['list', 'end'].flatMap((action) => [
+    post(action, '*', 200, { headers: OWNER }),
+    post(action, '*', 400),
+    post(action, 'a/*', 404),
+    post(action, '*', 405, { method: 'GET' }),
+    post(action, '*', 431, { headers: OVERFLOW }),
+    post(action, '*', 401, { service: 'guarded' }),
+    post(action, '*', 403, { service: 'guarded', headers: NEIGHBOUR }),
+    post(action, '*', 503, { service: 'unavailable', headers: OWNER }),
+  ]),
+  post('lock', 'present', 200, { stored: 'x' }),
+  post('lock', 'taken', 423, { isLocked: true }),
   ...['OPTIONS', 'TRACE', 'PURGE'].map((method) => session(method, 'a', 405)),
   ...['/healthz', '/healthz/live', '/healthz/ready', '/metrics', '/openapi'].flatMap((target) => [
     endpoint(target, 200),

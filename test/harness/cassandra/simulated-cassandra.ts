@@ -58,14 +58,22 @@ export class SimulatedCassandra implements StatementRunner {
 
   /**
    * Each process of the service has a store of its own. Its failover reports no outage, except as given. It
-   * does not repeat pending deletes.
+   * neither records nor repeats pending deletes.
    */
   openStore(answers: Partial<FailoverForReads> = {}): StoreClient {
     const failover = { ...NO_OUTAGE, ...answers, fallbackDatacenter: () => undefined };
     const outcomes = new Counter({ name: 'reads', help: 'reads', labelNames: ['outcome'], registers: [] });
     const timestamps = new TimestampsService();
     const contexts = new RequestContextService(new Settings(), timestamps);
-    const deletes = new DeletesService(this, failover, NO_LIMIT, timestamps, new PendingDeleteList());
+    const journal = { record: () => Promise.resolve() };
+    const deletes = new DeletesService(
+      this,
+      failover,
+      NO_LIMIT,
+      timestamps,
+      new PendingDeleteList(),
+      journal,
+    );
     const confirmation = new ReadConfirmationService(
       this,
       failover,

@@ -5,7 +5,7 @@ import { CassandraService } from './cassandra.service.js';
 import { ClusterClockService } from './cluster-clock.service.js';
 import { verifiesNodes } from './connection/client-options.js';
 import { FAILOVER_STATES, FailoverService } from './failover/failover.service.js';
-import { PendingDeleteList } from './deletes/pending-delete-list.js';
+import { DeleteJournal } from './deletes/delete-journal.js';
 
 /** The metrics of the Cassandra store. docs/run/metrics.md describes them for operators. */
 export const cassandraMetrics: Provider[] = [
@@ -73,15 +73,15 @@ export const cassandraMetrics: Provider[] = [
     name: 'kask_cassandra_nodes_unverified',
     help: 'Cassandra nodes whose certificate did not pass verification at the last check',
   }),
-  makeReadingGauge(PendingDeleteList, {
+  makeReadingGauge(DeleteJournal, {
     name: 'kask_pending_deletes',
     help: 'Deletes that are repeated until every datacenter acknowledges them',
-    read: (pending) => pending.size,
+    read: (journal) => journal.size,
   }),
-  makeReadingGauge(PendingDeleteList, {
+  makeReadingGauge(DeleteJournal, {
     name: 'kask_pending_deletes_oldest_seconds',
     help: 'Age of the oldest pending delete',
-    read: (pending) => pending.oldestSeconds,
+    read: (journal) => journal.oldestSeconds,
   }),
   makeReadingGauge(ClusterClockService, {
     name: 'kask_clock_offset_seconds',

@@ -1,10 +1,12 @@
 import type { Provider, Type } from '@nestjs/common';
 import { BACKING_CLAIM_STORE } from '../claim.store.js';
+import { BACKING_METADATA_STORE } from '../metadata.store.js';
 import type { SessionStore } from '../session.store.js';
 import { BACKING_TABLE_STORE } from '../table.store.js';
 import { cassandraMetrics } from './cassandra.metrics.js';
 import { CassandraService } from './cassandra.service.js';
 import { CassandraClaimStore } from './cassandra-claim.store.js';
+import { CassandraMetadataStore } from './cassandra-metadata.store.js';
 import { CassandraProbeService } from './cassandra-probe.service.js';
 import { CassandraSessionStore } from './cassandra-session.store.js';
 import { CassandraTableStore } from './cassandra-table.store.js';
@@ -14,6 +16,8 @@ import { ClusterSearchService } from './connection/cluster-search.service.js';
 import { CredentialFilesService } from './connection/credential-files.service.js';
 import { NodeCertificatesService } from './connection/node-certificates.service.js';
 import { DatacentersService } from './failover/datacenters.service.js';
+import { DeleteJournal } from './deletes/delete-journal.js';
+import { JournalReplayService } from './deletes/journal-replay.service.js';
 import { DeletesService } from './deletes/deletes.service.js';
 import { FailoverService } from './failover/failover.service.js';
 import { PendingDeleteList } from './deletes/pending-delete-list.js';
@@ -26,10 +30,14 @@ export const cassandraProviders: [Type<SessionStore>, ...Provider[]] = [
   CassandraSessionStore,
   { provide: BACKING_TABLE_STORE, useClass: CassandraTableStore },
   { provide: BACKING_CLAIM_STORE, useClass: CassandraClaimStore },
+  { provide: BACKING_METADATA_STORE, useExisting: CassandraMetadataStore },
+  CassandraMetadataStore,
   ReadConfirmationService,
   DeletesService,
   PendingDeleteList,
   PendingDeletesService,
+  DeleteJournal,
+  JournalReplayService,
   CassandraProbeService,
   ClusterClockService,
   CassandraService,

@@ -4,9 +4,11 @@ import { makeCounterProvider, makeGaugeProvider } from '@willsoto/nestjs-prometh
 import { PinoLogger } from 'nestjs-pino';
 import { Settings } from '../../../config/settings.js';
 import { BACKING_CLAIM_STORE } from '../claim.store.js';
+import { BACKING_METADATA_STORE } from '../metadata.store.js';
 import type { SessionStore } from '../session.store.js';
 import { BACKING_TABLE_STORE } from '../table.store.js';
 import { Database } from './database.js';
+import { EmbeddedMetadataStore } from './embedded-metadata.store.js';
 import { EmbeddedSessionStore } from './embedded-session.store.js';
 import { EmbeddedTableStore } from './embedded-table.store.js';
 import { MemoryClaimStore } from './memory-claim.store.js';
@@ -21,6 +23,7 @@ export const embeddedProviders: [Type<SessionStore>, ...Provider[]] = [
       Database.open(path.resolve(embedded.path), () => logger.info('migrating the embedded store')),
   },
   { provide: BACKING_TABLE_STORE, useClass: EmbeddedTableStore },
+  { provide: BACKING_METADATA_STORE, useClass: EmbeddedMetadataStore },
   MemoryClaimStore,
   { provide: BACKING_CLAIM_STORE, useExisting: MemoryClaimStore },
   makeGaugeProvider({
@@ -37,6 +40,6 @@ export const embeddedProviders: [Type<SessionStore>, ...Provider[]] = [
   }),
   makeCounterProvider({
     name: 'kask_embedded_expired_total',
-    help: 'Expired sessions and closed keys that were deleted',
+    help: 'Expired sessions, closed keys and entries of owners that were deleted',
   }),
 ];

@@ -1,6 +1,7 @@
 import { hash } from 'node:crypto';
 import type { SQLInputValue } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
+import type { Item } from '../metadata.store.js';
 import type { Row } from '../session.store.js';
 
 /** SQL, and the values of its parameters. */
@@ -15,7 +16,7 @@ export const SCHEMA = `
     expires_at INTEGER NOT NULL, checksum INTEGER NOT NULL, value BLOB NOT NULL, UNIQUE (table_name, key));
   CREATE INDEX IF NOT EXISTS entries_by_expiry ON entries (expires_at);`;
 
-/** The table of key records and closed keys. No configured table can have this name. */
+/** The table of key records, closed keys and metadata. No configured table can have this name. */
 export const OWN_TABLE = '';
 const LIVE_ROW = 'table_name = ? AND key = ? AND expires_at > ?';
 export const PUT = `INSERT INTO entries VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE
@@ -39,6 +40,11 @@ export const statements = {
     ...[expiresAt, table, key, Date.now()],
   ],
   delete: ({ table, key }: Row) => ['DELETE FROM entries WHERE table_name = ? AND key = ?', table, key],
+  /** `!` is the character after the space that ends the key of a list. */
+  listItems: (key: string, after: string, limit: number) => [
+    'SELECT * FROM entries WHERE table_name = ? AND key > ? AND key < ? AND +expires_at > ? ORDER BY key LIMIT ?',
+    ...[OWN_TABLE, `${key} ${after}`, `${key}!`, Date.now(), limit],
+  ],
 } satisfies Record<string, (...args: never[]) => Statement>;
 
 /** Returns the row that marks a row as closed. It is small however long the session's key is. */
@@ -49,6 +55,10 @@ export function closedRow({ table, key }: Row): Row {
 /** Returns the row with the key record of a table. No closed key has a space. */
 export function keyRecordRow(table: string): Row {
   return { table: OWN_TABLE, key: `keys of ${table}` };
+}
+
+export function itemRow({ key, name }: Pick<Item, 'key' | 'name'>): Row {
+  return { table: OWN_TABLE, key: `${key} ${name}` };
 }
 
 /** A TTL of 0 means no expiry. */

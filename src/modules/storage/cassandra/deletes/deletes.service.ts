@@ -8,6 +8,7 @@ import { RENEWAL_MARGIN_MICROS, TimestampsService } from '../../timestamps.servi
 import { isMissingGrant } from '../errors/classification.js';
 import { CassandraService, type StatementContext } from '../cassandra.service.js';
 import { FailoverService } from '../failover/failover.service.js';
+import { DeleteJournal } from './delete-journal.js';
 import { FINAL, PendingDeleteList, type RowDelete } from './pending-delete-list.js';
 
 /**
@@ -60,7 +61,7 @@ interface DeletePlan extends Pick<RowDelete, 'timestamp'> {
  * 1. `delete` waits for a slot of the concurrency limit.
  * 2. `planDelete` chooses the timestamp. Cassandra deletes only the writes up to that timestamp.
  * 3. `deleteRow` deletes each row at EACH_QUORUM, a quorum of the replicas in each datacenter. If that fails,
- *    it deletes the row in the datacenter in use, so that the logout takes effect there.
+ *    it deletes the row in the datacenter in use, and records the delete there in the DeleteJournal.
  *
  * Our clients repeat a failed logout for only a few seconds, and MediaWiki's own class does not repeat it at
  * all. So a delete that is rejected in step 1, or fails at EACH_QUORUM in step 3, is added to the
@@ -81,6 +82,7 @@ export class DeletesService {
     private readonly shedding: LoadSheddingService,
     private readonly timestamps: TimestampsService,
     private readonly pending: PendingDeleteList,
+    @Inject(DeleteJournal) private readonly journal: Pick<DeleteJournal, 'record'>,
   ) {}
 
   /** The datacenter that gets statements: `local`, or during a fallback the name of a remote one. */
@@ -160,9 +162,9 @@ export class DeletesService {
 
   /**
    * Resolves with `ok` if every datacenter has acknowledged the delete, and with `pending` if only the
-   * datacenter in use has. Rejects if that datacenter fails too; the delete is still pending then. If the
-   * first attempt has an error that repeats cannot cure, such as a missing permission, rejects without making
-   * the delete pending.
+   * datacenter in use has, and has recorded it. Rejects if that datacenter fails too; the delete is still
+   * pending then. If the first attempt has an error that repeats cannot cure, such as a missing permission,
+   * rejects without making the delete pending.
    */
   async deleteRow(target: RowDelete, context: StatementContext): Promise<DeleteResult> {
     try {
@@ -171,7 +173,9 @@ export class DeletesService {
       return 'ok';
     } catch (error) {
       if (!isWorthRepeating(error)) throw error;
-      await this.deleteInDatacenterInUse(this.pending.add(target, { reason: error.message }), context);
+      const pending = this.pending.add(target, { reason: error.message });
+      const steps = [this.deleteInDatacenterInUse(pending, context), this.journal.record(pending, context)];
+      for (const step of await Promise.allSettled(steps)) if (step.status === 'rejected') throw step.reason;
       return 'pending';
     }
   }

@@ -32,15 +32,17 @@ interface Entry extends RowDelete {
    * - `deletedIn`: the datacenter that was in use when the last successful delete at LOCAL_QUORUM began.
    */
   state: 'deferred' | 'failed' | { readonly deletedIn: string };
+  /** Whether the DeleteJournal has the delete too. */
+  isRecorded?: true;
 }
 
 /** The values of the label `event` of `kask_pending_deletes_total`. */
 export const PENDING_DELETE_EVENTS = ['added', 'done', 'dropped'] as const;
 
 /**
- * The deletes that not every datacenter has acknowledged, the oldest first. A row has at most one: that with
- * the latest timestamp. Above MAX_PENDING_DELETES, the oldest are dropped. The list emits one of
- * PENDING_DELETE_EVENTS after it has added or removed a row.
+ * The deletes of this process that not every datacenter has acknowledged, the oldest first. A row has at most
+ * one: that with the latest timestamp. Above MAX_PENDING_DELETES, the oldest are dropped. The list emits one
+ * of PENDING_DELETE_EVENTS after it has added or removed a row, unless it leaves that row to the journal.
  */
 @Injectable()
 export class PendingDeleteList extends EventEmitter<Record<(typeof PENDING_DELETE_EVENTS)[number], []>> {
@@ -52,6 +54,11 @@ export class PendingDeleteList extends EventEmitter<Record<(typeof PENDING_DELET
 
   get size(): number {
     return this.entries.size;
+  }
+
+  /** The number of deletes that end with this process. */
+  get unrecorded(): number {
+    return this.entries.values().reduce((sum, { isRecorded }) => sum + (isRecorded ? 0 : 1), 0);
   }
 
   /** The age of the oldest pending delete, or 0 if there is none. */
@@ -111,9 +118,19 @@ export class PendingDeleteList extends EventEmitter<Record<(typeof PENDING_DELET
     if (previous) return entry;
     this.keyCharacters += row.key.length;
     this.emit('added');
-    while (this.size > MAX_PENDING_DELETES.count || this.keyCharacters > MAX_PENDING_DELETES.keyCharacters)
-      this.remove(this.oldest!.row, 'dropped');
+    while (this.usedShare > 1) this.remove(this.oldest!.row, this.oldest!.isRecorded ? undefined : 'dropped');
     return entry;
+  }
+
+  /**
+   * Notes that the journal has a delete. The list keeps it too, because the journal is out of reach if the
+   * datacenter in use fails. But half of the list is reserved for deletes that are not recorded.
+   */
+  markRecorded(target: RowDelete): void {
+    const entry = this.coveredBy(target);
+    if (!entry) return;
+    entry.isRecorded = true;
+    if (this.usedShare > 0.5) this.remove(entry.row, undefined);
   }
 
   /** Records a success at EACH_QUORUM. A pending delete of the row with a later timestamp stays pending. */
@@ -146,10 +163,15 @@ export class PendingDeleteList extends EventEmitter<Record<(typeof PENDING_DELET
     return this.entries.values().next().value;
   }
 
-  private remove(row: Row, event: 'done' | 'dropped'): void {
+  private get usedShare(): number {
+    const { count, keyCharacters } = MAX_PENDING_DELETES;
+    return Math.max(this.size / count, this.keyCharacters / keyCharacters);
+  }
+
+  private remove(row: Row, event: 'done' | 'dropped' | undefined): void {
     this.entries.delete(rowId(row));
     this.keyCharacters -= row.key.length;
-    this.emit(event);
+    if (event) this.emit(event);
   }
 }
 

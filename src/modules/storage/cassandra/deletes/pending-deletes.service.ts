@@ -3,12 +3,14 @@ import { Injectable, type OnApplicationShutdown } from '@nestjs/common';
 import { InjectMetric } from '@willsoto/nestjs-prometheus';
 import { PinoLogger } from 'nestjs-pino';
 import { Counter } from 'prom-client';
+import { listTables } from '../../../../config/namespaces/namespaces.js';
 import { Settings } from '../../../../config/settings.js';
 import { stackWithoutMessage } from '../../../../logging/error-stack.js';
 import { onceAMinute } from '../../../../logging/log-throttle.js';
 import { LoadSheddingService, type RepeatScope } from '../../load-shedding/load-shedding.service.js';
 import { RequestContextService } from '../../request-context.service.js';
 import { StorageError } from '../../storage-error.js';
+import { isMissingGrant, isUnusableTable } from '../errors/classification.js';
 import { DeletesService } from './deletes.service.js';
 import { PENDING_DELETE_EVENTS, PendingDeleteList, type RowDelete } from './pending-delete-list.js';
 
@@ -49,15 +51,15 @@ const SCOPES: readonly RepeatScope[] = ['inUse', 'everywhere'];
  *   most GROUP_SIZE repeats that wait or run.
  * - Repeats keep the timestamp, so they never remove a later session. Only a final delete (`FINAL`), which is
  *   meant to do so, gets a new one each time.
- * - Pending deletes are kept only in the memory of this process, because session keys are credentials. They
- *   are lost in a crash, or if the last round at shutdown fails. Above the memory limits, the oldest are
- *   dropped.
+ * - A delete that got 202 is also in the DeleteJournal, and JournalReplayService passes it to `repeatAll`.
+ *   Any other is lost in a crash, if the last round at shutdown fails, or above the memory limits.
  *
  * Source: docs/change/deletes.md#pending-deletes.
  */
 @Injectable()
 export class PendingDeletesService implements OnApplicationShutdown {
   private readonly shutdownMs: number;
+  private readonly tables: readonly string[];
   private timer: NodeJS.Timeout | undefined;
   /** The scopes whose round has not ended yet. */
   private readonly running = new Set<RepeatScope>();
@@ -73,6 +75,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
     private readonly logger: PinoLogger,
   ) {
     this.shutdownMs = Math.min(MAX_SHUTDOWN_MS, settings.shutdown_timeout_ms * MAX_SHUTDOWN_SHARE);
+    this.tables = listTables(settings);
     for (const event of PENDING_DELETE_EVENTS) {
       events.inc({ event }, 0);
       pending.on(event, () => events.inc({ event }));
@@ -85,7 +88,7 @@ export class PendingDeletesService implements OnApplicationShutdown {
   }
 
   /**
-   * Runs a last round, and logs how many deletes remain. The round includes the requests that still wait or
+   * Runs a last round, and logs how many deletes are lost. The round includes the requests that still wait or
    * run, because a shutdown does not wait for those whose client has gone. Cassandra is still connected,
    * because Nest stops the dependencies of this class later.
    * Internal of Nest: this order of the shutdown hooks. Test: cluster-connection.service.driver.spec.ts,
@@ -97,16 +100,37 @@ export class PendingDeletesService implements OnApplicationShutdown {
     this.deletes.deferUnfinished();
     if (this.pending.size === 0) return;
     this.logger.warn({ msg: 'trying pending deletes a last time', pending: this.pending.size });
-    const attempts = Promise.all(SCOPES.map((scope) => this.repeatAll(scope)));
+    const attempts = Promise.all(SCOPES.map((scope) => this.runRound(scope)));
     await Promise.race([attempts, sleep(this.shutdownMs, undefined, { ref: false })]);
-    if (this.pending.size === 0) return;
+    if (this.pending.unrecorded === 0) return;
     this.logger.error({
       msg: 'ending with deletes that not every datacenter has acknowledged',
-      pending: this.pending.size,
+      pending: this.pending.unrecorded,
       // During a fallback, this field counts the deletes that the remote datacenter in use lacks.
       not_deleted_locally: this.pending.due('inUse', this.deletes.datacenterInUse).length,
       reason: this.pending.lastReason,
     });
+  }
+
+  /**
+   * Repeats deletes, one group after the other, and resolves with those that have succeeded. Stops when a
+   * whole group fails, because the outage probably continues, except at shutdown.
+   */
+  async repeatAll<T extends RowDelete>(
+    entries: T[],
+    scope: RepeatScope,
+    isDone?: (entry: T) => boolean,
+  ): Promise<T[]> {
+    const done: T[] = [];
+    for (let size = this.isStopped ? GROUP_SIZE : FIRST_GROUP_SIZE; entries.length > 0; size = GROUP_SIZE) {
+      const group = entries.splice(0, size);
+      const results = await Promise.all(
+        group.map(async (each) => isDone?.(each) || this.repeat(each, scope)),
+      );
+      if (!this.isStopped && !results.includes(true)) break;
+      done.push(...group.filter((_, i) => results[i]));
+    }
+    return done;
   }
 
   private scheduleRounds(): void {
@@ -138,32 +162,27 @@ export class PendingDeletesService implements OnApplicationShutdown {
     for (const scope of SCOPES) {
       if (this.running.has(scope)) continue;
       this.running.add(scope);
-      void this.repeatAll(scope).finally(() => this.running.delete(scope));
+      void this.runRound(scope).finally(() => this.running.delete(scope));
     }
   }
 
-  /**
-   * Runs one round: repeats the deletes of a scope, one group after the other. Stops when a whole group
-   * fails, because the outage probably continues, except at shutdown. Deletes with the fewest failures come
-   * first, so that rows whose replicas stay down do not block the others.
-   */
-  private async repeatAll(scope: RepeatScope): Promise<void> {
-    const entries = this.pending.due(scope, this.deletes.datacenterInUse);
-    for (let size = this.isStopped ? GROUP_SIZE : FIRST_GROUP_SIZE; entries.length > 0; size = GROUP_SIZE) {
-      const results = await Promise.all(entries.splice(0, size).map((entry) => this.repeat(entry, scope)));
-      if (!this.isStopped && !results.includes(true)) return;
-    }
+  /** Deletes with the fewest failures come first, so that rows whose replicas stay down block no others. */
+  private runRound(scope: RepeatScope): Promise<unknown> {
+    // The other round, or a later request, may complete a delete after this round has begun.
+    const isDone = ({ row }: RowDelete): boolean => !this.pending.has(row);
+    return this.repeatAll(this.pending.due(scope, this.deletes.datacenterInUse), scope, isDone);
   }
 
-  /** Returns whether the attempt has succeeded. Never rejects. */
+  /** Returns whether the delete needs no further attempt in this scope. Never rejects. */
   private async repeat(entry: RowDelete, scope: RepeatScope): Promise<boolean> {
-    // The other round, or a later request, may have completed the delete since this round began.
-    if (!this.pending.has(entry.row)) return true;
     const attempt = () => this.attemptRepeat(entry, scope);
     try {
       await (this.isStopped ? attempt() : this.shedding.runRepeat(scope, attempt));
       return true;
     } catch (error) {
+      // A record of the journal can outlast its table.
+      const isGone = isUnusableTable(error) && !isMissingGrant(error.cause);
+      if (isGone && !this.tables.includes(entry.row.table)) return true;
       const reason = error instanceof StorageError ? error.message : stackWithoutMessage(error);
       this.pending.recordFailure(entry, { scope, reason });
       return false;

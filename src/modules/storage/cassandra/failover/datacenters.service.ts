@@ -11,7 +11,7 @@ import { isConnectionLoss, toStorageError } from '../errors/classification.js';
 import type { ClusterClient } from '../connection/cluster-client.js';
 import { ClusterConnectionService } from '../connection/cluster-connection.service.js';
 import { Coordinators } from '../coordinators/coordinators.js';
-import { METADATA_STATEMENT_NAMES } from '../statements/metadata-statements.js';
+import { METADATA_STATEMENTS } from '../statements/metadata-statements.js';
 import {
   type BoundStatement,
   harmlessDelete,
@@ -52,7 +52,7 @@ export class DatacentersService {
   ) {
     this.logger = logger;
     this.checkedTable = defaultTable(settings);
-    for (const operation of [...STATEMENT_NAMES, ...METADATA_STATEMENT_NAMES]) hedges.inc({ operation }, 0);
+    for (const operation of [...STATEMENT_NAMES, ...METADATA_STATEMENTS]) hedges.inc({ operation }, 0);
   }
 
   /** Returns the name of the local datacenter. Throws a StorageError before the first connection. */

@@ -2,28 +2,25 @@ import { types } from 'cassandra-driver';
 import { parseTable, qualified, type Statement } from './statements.js';
 
 /** The statements for the metadata table. Their names are labels of metrics. */
-export const METADATA_STATEMENT_NAMES = ['listItems', 'setItem', 'deleteItem'] as const;
-export type MetadataStatements = Record<(typeof METADATA_STATEMENT_NAMES)[number], Statement>;
+export const METADATA_STATEMENTS = ['listItems', 'listItemsEverywhere', 'setItem', 'deleteItems'] as const;
+export type MetadataStatements = Record<(typeof METADATA_STATEMENTS)[number], Statement>;
 
 /**
  * Declares the statements for the metadata table, which is given as `keyspace.table`. They keep the three
- * rules in statements.ts. All run at LOCAL_QUORUM, so they need no other datacenter.
+ * rules in statements.ts. Only `listItemsEverywhere` needs the other datacenters.
  */
 export function metadataStatements(table: string): MetadataStatements {
   const name = qualified(parseTable(table));
-  const consistency = types.consistencies.localQuorum;
+  const { localQuorum: consistency, eachQuorum } = types.consistencies;
+  const select = {
+    cql: `SELECT key, item, value, TTL(value) AS ttl, WRITETIME(value) AS written FROM ${name} WHERE key = ? AND item > ? LIMIT ?`,
+    columns: ['key', 'item', 'value', 'ttl', 'written'],
+  };
+  const insert = `INSERT INTO ${name} (key, item, value) VALUES (?, ?, ?) USING TTL ?`;
   return {
-    listItems: {
-      name: 'listItems',
-      cql: `SELECT key, item, value, TTL(value) AS ttl FROM ${name} WHERE key = ?`,
-      consistency,
-      columns: ['key', 'item', 'value', 'ttl'],
-    },
-    setItem: {
-      name: 'setItem',
-      cql: `INSERT INTO ${name} (key, item, value) VALUES (?, ?, ?) USING TTL ?`,
-      consistency,
-    },
-    deleteItem: { name: 'deleteItem', cql: `DELETE FROM ${name} WHERE key = ? AND item = ?`, consistency },
+    listItems: { name: 'listItems', ...select, consistency },
+    listItemsEverywhere: { name: 'listItemsEverywhere', ...select, consistency: eachQuorum },
+    setItem: { name: 'setItem', cql: insert, consistency },
+    deleteItems: { name: 'deleteItems', cql: `DELETE FROM ${name} WHERE key = ? AND item IN ?`, consistency },
   };
 }

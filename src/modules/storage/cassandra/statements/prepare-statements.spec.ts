@@ -8,7 +8,7 @@ import {
   write,
 } from '../../../../../test/harness/cassandra/real-driver.js';
 import { eventually } from '../../../../../test/harness/poll.js';
-import { METADATA_STATEMENT_NAMES } from './metadata-statements.js';
+import { METADATA_STATEMENTS } from './metadata-statements.js';
 import { statementsFor } from './statements.js';
 
 useRealDriver();
@@ -18,7 +18,7 @@ it('prepares the statements before the first request, and keeps one connection',
   const prepares = (): number => node.messages.filter(({ opcode }) => opcode === OPCODE.prepare).length;
   const distinct =
     new Set(Object.values(statementsFor('kask.values')).map(({ cql }) => cql)).size +
-    METADATA_STATEMENT_NAMES.length;
+    METADATA_STATEMENTS.length;
   expect([prepares(), node.executions().length]).toEqual([distinct, 1]);
   await write();
   expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });

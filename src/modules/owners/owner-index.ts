@@ -1,0 +1,157 @@
+import { hash } from 'node:crypto';
+import { Injectable } from '@nestjs/common';
+import type { NamespaceConfig } from '../../config/namespaces/namespaces.js';
+import { LimitsService } from '../limits/limits.service.js';
+import { type Item, type ItemRange, MetadataStore } from '../storage/metadata.store.js';
+import { RequestContextService } from '../storage/request-context.service.js';
+import { SessionRepository, type SessionRequest } from '../storage/session.repository.js';
+import { type Row, rowId } from '../storage/session.store.js';
+import { StorageError } from '../storage/storage-error.js';
+import { TableStore } from '../storage/table.store.js';
+
+/** The most entries of one read. */
+const PAGE_ENTRIES = 500;
+/**
+ * The least time by which an entry outlasts its session. `request` covers the time until the session is
+ * written. For wrong clocks, the session's TTL is added, up to `clocks`.
+ */
+const MARGIN_SECONDS = { request: 10, clocks: 3_600 };
+
+/** What a write or renewal says about the owner of its session. */
+export interface Ownership {
+  /** Opaque text, such as a user's name. No log, error or table may contain it. Empty for no owner. */
+  readonly owner: string;
+  /** The start of the key, which tells applications apart. */
+  readonly prefix: string;
+  /** Whether ending the session closes its key. */
+  readonly isFinal: boolean;
+}
+
+/** Names a session that has belonged to the owner. It may have ended, or have another owner by now. */
+export interface Entry extends Pick<SessionRequest, 'key' | 'namespace'>, Pick<Ownership, 'isFinal'> {
+  readonly item: Item;
+}
+
+export interface IndexQuery extends Pick<Ownership, 'owner'> {
+  /** Without it, the entries of all applications are read. */
+  readonly prefix?: string;
+  /** With it, every datacenter is asked. If that fails, it gets the error, and the read goes on locally. */
+  readonly onUnreachable?: (error: StorageError) => void;
+}
+
+/**
+ * Keeps a list of entries for each owner, and a mark with the last owner of each session. Whatever fails, a
+ * live session has an entry. A mark only excludes a session, so a missing one does not let a session escape.
+ *
+ * Source: docs/change/owners.md.
+ */
+@Injectable()
+export class OwnerIndex {
+  constructor(
+    private readonly metadata: MetadataStore,
+    private readonly repository: SessionRepository,
+    private readonly tables: TableStore,
+    private readonly limits: LimitsService,
+    private readonly contexts: RequestContextService,
+  ) {}
+
+  /**
+   * Stores the entry of a session. Call this before the session is written or renewed. The name of an entry
+   * has its TTL, so that a request with a shorter TTL, which may fail, cannot shorten the entry.
+   */
+  async add(request: SessionRequest, ownership: Ownership, sessionSeconds: number): Promise<void> {
+    const { key, context } = request;
+    const { owner, prefix, isFinal } = ownership;
+    if (owner === '') return;
+    const rounded = roundTtl(sessionSeconds);
+    for (const row of await this.repository.findOwnerRows(request, owner)) {
+      const name = `${digest(row, prefix)}:${digest(row, key)}:${rounded}`;
+      const value = row.encrypt(Buffer.from(JSON.stringify({ key, isFinal })));
+      await this.put({ key: `owner:${digest(row)}`, name, value, ttlSeconds: rounded }, request);
+      // The previous place may not be encrypted, so it gets entries only as long as it gets sessions.
+      if (row.writtenFrom <= context.timestamp / 1_000) return;
+    }
+  }
+
+  /**
+   * Notes the owner of the value that a write has stored. A renewal must not call this: a slow page of the
+   * former owner would take the session from the present one.
+   */
+  async mark(request: SessionRequest, { owner }: Ownership, sessionSeconds: number): Promise<void> {
+    const item = { name: 'owner', value: markOf(request.key, owner), ttlSeconds: roundTtl(sessionSeconds) };
+    await this.put({ ...item, key: await this.findMarkKey(request) }, request);
+  }
+
+  /** Yields the entries in the places of a namespace, also those of other namespaces in the same place. */
+  async *read(namespace: NamespaceConfig, query: IndexQuery): AsyncGenerator<Entry> {
+    const request = { namespace, context: this.contexts.create() };
+    for (const row of await this.repository.findOwnerRows(request, query.owner)) {
+      const start = query.prefix === undefined ? '' : digest(row, query.prefix);
+      for (let after: string | undefined = start; after !== undefined;) {
+        const range = { key: `owner:${digest(row)}`, after, limit: PAGE_ENTRIES };
+        const page: Item[] = await this.readPage(namespace, range, query);
+        const own = page.filter(({ name }) => name.startsWith(start));
+        for (const item of own) {
+          const stored = JSON.parse(String(row.decrypt(item.value).value)) as Pick<Entry, 'key' | 'isFinal'>;
+          yield { ...stored, namespace, item };
+        }
+        after = own[PAGE_ENTRIES - 1]?.name;
+      }
+    }
+  }
+
+  /** Returns whom the session of an entry belongs to now: the same owner, another one, or none. */
+  async findPresentOwner(entry: Entry, owner: string): Promise<'same' | 'other' | 'none'> {
+    const key = await this.findMarkKey({ ...entry, context: this.contexts.create() });
+    const [mark] = await this.readPage(entry.namespace, { key });
+    if (!mark || mark.version <= entry.item.version || mark.value.equals(markOf(entry.key, owner)))
+      return 'same';
+    return mark.value.equals(markOf(entry.key, '')) ? 'none' : 'other';
+  }
+
+  /** Only for the entry of a closed key. Any other key may get a new session meanwhile. */
+  remove({ item }: Entry): Promise<void> {
+    return this.metadata.remove([item], this.contexts.create());
+  }
+
+  private async readPage(
+    namespace: NamespaceConfig,
+    range: ItemRange,
+    { onUnreachable }: Pick<IndexQuery, 'onUnreachable'> = {},
+  ): Promise<Item[]> {
+    const context = this.contexts.create();
+    const list = () => this.metadata.list({ ...range, isEverywhere: Boolean(onUnreachable) }, context);
+    try {
+      return await this.limits.useMetadata({ namespace, context }, list);
+    } catch (error) {
+      if (!onUnreachable || !(error instanceof StorageError)) throw error;
+      onUnreachable(error);
+      return this.readPage(namespace, range);
+    }
+  }
+
+  private put(item: Omit<Item, 'version'>, { context }: SessionRequest): Promise<void> {
+    const ttlSeconds = Math.min(item.ttlSeconds, this.tables.longestTtlSeconds());
+    return this.metadata.put({ ...item, ttlSeconds, version: context.timestamp }, context);
+  }
+
+  private async findMarkKey(request: SessionRequest): Promise<string> {
+    const [row] = await this.repository.findRows(request);
+    return `session:${digest(row!)}`;
+  }
+}
+
+/** Adds the margins, and rounds up to a power of two, so that a session has few entries. 0 stays 0. */
+function roundTtl(seconds: number): number {
+  const least = seconds + Math.min(seconds, MARGIN_SECONDS.clocks) + MARGIN_SECONDS.request;
+  return seconds && 2 ** Math.ceil(Math.log2(least));
+}
+
+/** Hashes a row and a text to 132 bits. With encryption, the key of the row is a secret salt. */
+function digest(row: Row, text?: string): string {
+  return hash('sha256', JSON.stringify([rowId(row), text]), 'base64url').slice(0, 22);
+}
+
+function markOf(sessionKey: string, owner: string): Buffer {
+  return hash('sha256', `${sessionKey}\0${owner}`, 'buffer');
+}

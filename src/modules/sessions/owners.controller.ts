@@ -1,0 +1,45 @@
+import { Controller, HttpCode, HttpStatus, Post } from '@nestjs/common';
+import { RouteConfig } from '@nestjs/platform-fastify';
+import type { Exchange } from '../../http/exchange.js';
+import { Requires } from '../access/access.decorators.js';
+import { AccessGuard } from '../access/access.guard.js';
+import { type ListedSession, type OwnerQuery, OwnersService } from '../owners/owners.service.js';
+import { OwnerQueryPipe } from './owner.pipes.js';
+import { Parsed } from './session.pipes.js';
+
+/**
+ * Serves the sessions of an owner, at every `base_uri`. Here, `:key` is the prefix of an application,
+ * followed by `*`. The guard checks that key, and each session is checked again with its own.
+ */
+@Controller(':key')
+export class OwnersController {
+  constructor(
+    private readonly owners: OwnersService,
+    private readonly access: AccessGuard,
+  ) {}
+
+  @Post('list')
+  @Requires('read')
+  @RouteConfig({ ignoresBody: true })
+  @HttpCode(HttpStatus.OK)
+  async list(
+    @Parsed(OwnerQueryPipe) query: OwnerQuery,
+    @Parsed() exchange: Exchange,
+  ): Promise<{ sessions: ListedSession[] }> {
+    const includes: OwnerQuery['includes'] = (session) => this.access.allows(exchange, 'read', session);
+    return { sessions: await this.owners.list({ ...query, includes }) };
+  }
+
+  @Post('end')
+  @Requires('delete')
+  @RouteConfig({ ignoresBody: true })
+  @HttpCode(HttpStatus.OK)
+  async end(
+    @Parsed(OwnerQueryPipe) { except, ...query }: OwnerQuery & { except: string[] },
+    @Parsed() exchange: Exchange,
+  ): Promise<{ ended: number }> {
+    const includes: OwnerQuery['includes'] = (session) =>
+      !except.includes(session.key) && this.access.allows(exchange, 'delete', session);
+    return { ended: await this.owners.end({ ...query, includes }) };
+  }
+}

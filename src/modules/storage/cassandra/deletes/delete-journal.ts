@@ -1,0 +1,123 @@
+import { Injectable } from '@nestjs/common';
+import { PinoLogger } from 'nestjs-pino';
+import { onceAMinute } from '../../../../logging/log-throttle.js';
+import { type Item, TableMissingError } from '../../metadata.store.js';
+import { RequestContextService } from '../../request-context.service.js';
+import { TimestampsService } from '../../timestamps.service.js';
+import { CassandraMetadataStore } from '../cassandra-metadata.store.js';
+import type { StatementContext } from '../cassandra.service.js';
+import { PendingDeleteList, type RowDelete } from './pending-delete-list.js';
+
+/** The list with an item for each segment. The name of that item is the key of the segment. */
+const DIRECTORY = 'deletes';
+/**
+ * The most records in a segment, and so the most tombstones that a read of it meets. A day at 25 deletes a
+ * second then leaves fewer than 1,000 tombstones in the directory, at which Cassandra begins to warn.
+ */
+const SEGMENT_RECORDS = 2_500;
+/** The most items of one read. */
+const PAGE = { segments: 5_000, records: 500 };
+/** Ends the records that no directory lists. Nodes that are down for so long have to be rebuilt anyway. */
+const TTL_SECONDS = 90 * 86_400;
+
+/** What the metrics show of a segment: its pending deletes, and since when, in milliseconds since the epoch. */
+interface Summary {
+  readonly count: number;
+  readonly since: number;
+}
+export type Segment = Item & Summary;
+export type JournalRecord = Item & RowDelete;
+
+/**
+ * Keeps pending deletes in the metadata table, so that they outlive their process. Each process fills one
+ * segment after the other, and writes a segment's item in the directory again after each record. A reader
+ * removes only the version of that item that it has read, so a later record lists the segment again. No clock
+ * decides whether a record is found.
+ *
+ * Source: docs/change/deletes.md#pending-deletes.
+ */
+@Injectable()
+export class DeleteJournal {
+  /** The segments of all processes, as last read. */
+  segments: readonly Segment[] = [];
+  private open = { key: '', records: SEGMENT_RECORDS, createdAt: 0, version: 0 };
+  private readonly logMissingTable: (reason: string) => void;
+
+  constructor(
+    private readonly metadata: CassandraMetadataStore,
+    private readonly pending: PendingDeleteList,
+    private readonly timestamps: TimestampsService,
+    private readonly contexts: RequestContextService,
+    { logger }: PinoLogger,
+  ) {
+    const msg = 'cannot record pending deletes, so a restart forgets them: run kask schema apply';
+    this.logMissingTable = onceAMinute((reason) => logger.warn({ msg, reason }));
+  }
+
+  /** The pending deletes in the journal, and those that only this process has. */
+  get size(): number {
+    const recorded = this.segments.reduce((sum, { count }) => sum + count, 0);
+    return Math.max(recorded + this.pending.unrecorded, this.pending.size);
+  }
+
+  /** The age of the oldest of these deletes, or 0 if there is none. */
+  get oldestSeconds(): number {
+    const ages = this.segments.map(({ since }) => (Date.now() - since) / 1000);
+    return Math.max(this.pending.oldestSeconds, ...ages);
+  }
+
+  /** Stores a delete of the PendingDeleteList in the datacenter in use. Only warns if there is no table. */
+  async record(target: RowDelete, context: StatementContext): Promise<void> {
+    if (this.open.records === SEGMENT_RECORDS) {
+      const key = `${DIRECTORY}:${this.timestamps.next()}:${Math.random()}`;
+      this.open = { key, records: 0, createdAt: Date.now(), version: 0 };
+    }
+    const segment = this.open;
+    const put = (key: string, name: string, content: RowDelete | Summary): Promise<void> => {
+      // The version has to grow even if the clock is set back.
+      const version = (segment.version = Math.max(this.timestamps.now(), segment.version + 1));
+      const value = Buffer.from(JSON.stringify(content));
+      return this.metadata.put({ key, name, value, version, ttlSeconds: TTL_SECONDS }, context);
+    };
+    try {
+      await put(segment.key, `${++segment.records}`, { row: target.row, timestamp: target.timestamp });
+      // A segment can be in use for weeks. Its records that the list no longer has are done.
+      const count = Math.min(segment.records, this.pending.size);
+      const since = Math.round(Math.max(segment.createdAt, Date.now() - this.pending.oldestSeconds * 1000));
+      await put(DIRECTORY, segment.key, { count, since });
+      this.pending.markRecorded(target);
+    } catch (error) {
+      if (!(error instanceof TableMissingError)) throw error;
+      this.logMissingTable(error.message);
+    }
+  }
+
+  /** Updates `segments`. */
+  async readDirectory({ isEverywhere }: { isEverywhere: boolean }): Promise<void> {
+    const range = { key: DIRECTORY, limit: PAGE.segments, isEverywhere };
+    this.segments = (await this.metadata.list(range, this.contexts.create())).map(parse<Summary>);
+  }
+
+  /**
+   * Passes the records of a segment to `apply`, a page at a time, and removes those that it returns. Removes
+   * the segment if none is left. Reads in every datacenter, because only one of them may have a record.
+   */
+  async replay(segment: Segment, apply: (page: JournalRecord[]) => Promise<JournalRecord[]>): Promise<void> {
+    let isComplete = true;
+    for (let after: string | undefined = ''; after !== undefined;) {
+      const range = { key: segment.name, after, limit: PAGE.records, isEverywhere: true };
+      const page: Item[] = await this.metadata.list(range, this.contexts.create());
+      const done = await apply(page.map(parse<RowDelete>));
+      if (done.length > 0) await this.metadata.remove(done, this.contexts.create());
+      isComplete &&= done.length === page.length;
+      after = page[PAGE.records - 1]?.name;
+    }
+    if (!isComplete) return;
+    await this.metadata.remove([segment], this.contexts.create());
+    this.segments = this.segments.filter((each) => each !== segment);
+  }
+}
+
+function parse<Content>(item: Item): Item & Content {
+  return { ...item, ...(JSON.parse(String(item.value)) as Content) };
+}

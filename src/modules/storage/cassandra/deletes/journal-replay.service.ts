@@ -1,0 +1,72 @@
+import { Injectable, type OnApplicationShutdown, type OnModuleInit } from '@nestjs/common';
+import { PinoLogger } from 'nestjs-pino';
+import { onceAMinute } from '../../../../logging/log-throttle.js';
+import { TableMissingError } from '../../metadata.store.js';
+import { describeCheckError } from '../../storage-error.js';
+import { DeleteJournal } from './delete-journal.js';
+import { PendingDeletesService } from './pending-deletes.service.js';
+
+/** The pause between rounds. With an empty journal, a round is one read. */
+const INTERVAL_MS = 5_000;
+/** The pause before the first round, which is short so that the metrics of a new process are soon right. */
+const FIRST_ROUND_MS = 1_000;
+/** The most segments of one round, so that the directory is read again while a large backlog drains. */
+const SEGMENTS_PER_ROUND = 16;
+
+/**
+ * Has the deletes of the journal repeated, whichever process has recorded them. All processes do this without
+ * an agreement, because a second repeat does no harm. A random order lets them share a large backlog, and
+ * keeps rows whose replicas stay down from blocking the others.
+ */
+@Injectable()
+export class JournalReplayService implements OnModuleInit, OnApplicationShutdown {
+  private timer: NodeJS.Timeout | undefined;
+  private readonly logFailure: (reason: string) => void;
+
+  constructor(
+    private readonly journal: DeleteJournal,
+    private readonly repeats: PendingDeletesService,
+    { logger }: PinoLogger,
+  ) {
+    const msg = 'recorded deletes are pending until every datacenter answers';
+    this.logFailure = onceAMinute((reason) => logger.warn({ msg, pending: journal.size, reason }));
+  }
+
+  onModuleInit(): void {
+    this.schedule(FIRST_ROUND_MS);
+  }
+
+  onApplicationShutdown(): void {
+    clearTimeout(this.timer);
+    this.timer = undefined;
+  }
+
+  private schedule(delayMs: number): void {
+    const runRound = async (): Promise<void> => {
+      await this.replay().catch((error: unknown) => this.afterFailure(error));
+      if (this.timer) this.schedule(INTERVAL_MS);
+    };
+    this.timer = setTimeout(() => void runRound(), delayMs).unref();
+  }
+
+  private async replay(): Promise<void> {
+    const versions = new Map(this.journal.segments.map(({ name, version }) => [name, version]));
+    await this.journal.readDirectory({ isEverywhere: true });
+    // A segment that has changed since the last round has a live process, which repeats its deletes itself.
+    const idle = this.journal.segments.filter(({ name, version }) => versions.get(name) === version);
+    for (const segment of shuffle(idle).slice(0, SEGMENTS_PER_ROUND))
+      await this.journal.replay(segment, (page) => this.repeats.repeatAll(shuffle(page), 'everywhere'));
+  }
+
+  /** The datacenter in use can still show the metrics what is pending. */
+  private async afterFailure(error: unknown): Promise<void> {
+    if (error instanceof TableMissingError) this.journal.segments = [];
+    else await this.journal.readDirectory({ isEverywhere: false }).catch(() => undefined);
+    if (this.journal.segments.length > 0) this.logFailure(describeCheckError(error));
+  }
+}
+
+function shuffle<T>(list: readonly T[]): T[] {
+  const ranked = list.map((element) => ({ element, rank: Math.random() }));
+  return ranked.sort((a, b) => a.rank - b.rank).map(({ element }) => element);
+}

@@ -1,0 +1,43 @@
+import type { RequestContext } from './request-context.service.js';
+
+/** Injection token of the MetadataStore that the setting `storage` selects. */
+export const BACKING_METADATA_STORE = Symbol('BACKING_METADATA_STORE');
+
+/** A row of metadata. Cassandra can log its `key` and `name`, so neither may contain a session key. */
+export interface Item {
+  /** The list to which the item belongs. It has no space. */
+  readonly key: string;
+  /** Identifies and orders the item within its list. It is not empty. */
+  readonly name: string;
+  readonly value: Buffer;
+  /** The write time, in microseconds since the epoch. The later of two writes wins. */
+  readonly version: number;
+  /** Seconds until the item expires, rounded up; 0 means that it never expires. */
+  readonly ttlSeconds: number;
+}
+
+export interface ItemRange extends Pick<Item, 'key'> {
+  /** Only names that sort after this text. */
+  readonly after?: string;
+  readonly limit?: number;
+  /** Whether every datacenter has to answer. By default, only the one in use does. */
+  readonly isEverywhere?: boolean;
+}
+
+/** Cassandra has no metadata table, or Kask may not use it. The storage itself works. */
+export class TableMissingError extends Error {}
+
+/**
+ * Stores sorted lists of small items beside the sessions. Each operation settles by the deadline of its
+ * context. It rejects with a StorageError or a TableMissingError, and a change may then have been applied or
+ * not. A change resolves when it is durable in the datacenter in use.
+ */
+export abstract class MetadataStore {
+  /** Returns the items that have not expired, in the order of their names. */
+  abstract list(range: ItemRange, context: RequestContext): Promise<Item[]>;
+
+  abstract put(item: Item, context: RequestContext): Promise<void>;
+
+  /** Removes one or more items of one list. */
+  abstract remove(items: readonly Omit<Item, 'value'>[], context: RequestContext): Promise<void>;
+}

@@ -1,0 +1,290 @@
+import { readdirSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+import { OwnerIndex } from '../../../src/modules/owners/owner-index.js';
+import { MAX_LISTED_ENTRIES } from '../../../src/modules/owners/owners.service.js';
+import { MetadataStore } from '../../../src/modules/storage/metadata.store.js';
+import { SessionStore } from '../../../src/modules/storage/session.store.js';
+import { StorageError } from '../../../src/modules/storage/storage-error.js';
+import { ownerContract } from '../../contract/owner-contract.js';
+import { forwardedAs } from '../../harness/http/forwarded-certificate.js';
+import { send } from '../../harness/http/lock-client.js';
+import { findLive, OwnerClient } from '../../harness/http/owner-client.js';
+import { exchange } from '../../harness/http/raw-http.js';
+import { Application } from '../../harness/service/application.js';
+import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
+
+const PATIENT = { request_timeout_ms: 12_000, shutdown_timeout_ms: 400_000 };
+const DOWN = new StorageError('unavailable', 'too few replicas');
+const keyFiles = new KeyFileWriter();
+
+let kask: Application;
+let alice: OwnerClient;
+beforeEach(() => (alice = new OwnerClient()));
+afterEach(() => jest.restoreAllMocks());
+
+function writeKeys(lines = ['value a', 'row a']): string {
+  const file = path.join(temporaryDirectory(), 'keys');
+  keyFiles.write(file, lines);
+  return file;
+}
+
+function advanceClock(seconds: number): void {
+  const now = Date.now() + seconds * 1_000;
+  jest.spyOn(Date, 'now').mockReturnValue(now);
+}
+
+describe.each([
+  ['on the embedded store', () => ({})],
+  ['with encryption', () => ({ encryption: { key_file: writeKeys() } })],
+])('%s', (_, settings) => {
+  beforeAll(async () => (kask = await Application.start({ ...PATIENT, ...settings() })));
+  ownerContract(() => [kask, kask]);
+});
+
+describe('the index', () => {
+  beforeAll(async () => (kask = await Application.start(PATIENT)));
+
+  it('costs nothing for reads, and for requests without an owner', async () => {
+    const key = await alice.logIn(kask);
+    const calls = (['list', 'put', 'remove'] as const).map((name) =>
+      jest.spyOn(kask.app.get(MetadataStore), name),
+    );
+    await send(kask, key, { headers: alice.headers });
+    for (const method of ['PUT', 'PATCH', 'DELETE'])
+      await send(kask, key, { method, body: method === 'PUT' ? 'x' : undefined });
+    expect(calls.flatMap(({ mock }) => mock.calls)).toEqual([]);
+  });
+
+  it.each([1, 50, 54, 60, 3_600, 86_400, 131_072])(
+    'outlasts a session of %i s however often it is renewed, and then expires',
+    async (seconds) => {
+      const ttl = { 'Kask-TTL': `${seconds}` };
+      const put = jest.spyOn(kask.app.get(MetadataStore), 'put');
+      advanceClock(0);
+      const key = await alice.logIn(kask, alice.newKey(), ttl);
+      for (let i = 0; i < 20; i++) {
+        advanceClock(seconds * 0.99);
+        expect(await alice.keys(kask)).toEqual([key]);
+        await alice.renew(kask, key, ttl);
+      }
+      const lists = [...new Set(put.mock.calls.map(([item]) => item.key))];
+      const items = () => Promise.all(lists.map((key) => kask.app.get(MetadataStore).list({ key }, null!)));
+      expect((await items()).flat()).not.toEqual([]);
+      advanceClock(2 * (seconds + Math.min(seconds, 3_600) + 10));
+      expect(await items()).toEqual([[], []]);
+    },
+  );
+
+  it.each(['put', 'renew'] as const)('is not shortened by a %s that fails', async (request) => {
+    const key = await alice.logIn(kask);
+    jest.spyOn(kask.app.get(SessionStore), request === 'put' ? 'set' : 'renew').mockRejectedValueOnce(DOWN);
+    expect((await alice[request](kask, key, { 'Kask-TTL': '1' })).status).toBe(503);
+    advanceClock(80_000);
+    expect(await alice.keys(kask)).toEqual([key]);
+  });
+
+  it.each(['put', 'renew'] as const)('keeps a %s from extending a session if it fails', async (request) => {
+    const key = await alice.logIn(kask, alice.newKey(), { 'Kask-TTL': '600' });
+    jest.spyOn(kask.app.get(MetadataStore), 'put').mockRejectedValueOnce(DOWN);
+    expect((await alice[request](kask, key)).status).toBe(503);
+    expect(Number((await send(kask, key)).headers['kask-ttl'])).toBeLessThanOrEqual(600);
+  });
+
+  it("leaves a session with its owner if another user's login fails", async () => {
+    const key = await alice.logIn(kask);
+    jest.spyOn(kask.app.get(SessionStore), 'set').mockRejectedValueOnce(DOWN);
+    expect((await new OwnerClient().put(kask, key)).status).toBe(503);
+    expect((await alice.end(kask)).body).toBe('{"ended":1}');
+  });
+
+  it('refuses a list above the limit, and ends the sessions all the same', async () => {
+    const key = await alice.logIn(kask);
+    const index = kask.app.get(OwnerIndex);
+    const read = index.read.bind(index);
+    let copies = MAX_LISTED_ENTRIES;
+    const spy = jest.spyOn(index, 'read').mockImplementation(async function* (...query) {
+      for await (const entry of read(...query)) for (let i = 0; i < copies; i++) yield entry;
+    });
+    expect(await alice.keys(kask)).toEqual([key]);
+    copies++;
+    expect(await alice.list(kask)).toMatchObject({ status: 422, problem: 'too_many_sessions' });
+    expect((await alice.end(kask)).body).toBe('{"ended":1}');
+    spy.mockRestore();
+    const list = jest.spyOn(kask.app.get(MetadataStore), 'list');
+    await alice.keys(kask);
+    expect(await list.mock.results[0]!.value).toEqual([]);
+  }, 120_000);
+});
+
+describe('ending in a failure', () => {
+  let keys: string[];
+  beforeAll(async () => (kask = await Application.start(PATIENT)));
+  beforeEach(async () => (keys = await Promise.all([1, 2, 3].map(() => alice.logIn(kask)))));
+
+  it('deletes what the datacenter in use knows if another cannot be asked, and fails', async () => {
+    const metadata = kask.app.get(MetadataStore);
+    const list = metadata.list.bind(metadata);
+    jest
+      .spyOn(metadata, 'list')
+      .mockImplementation((range, context) =>
+        range.isEverywhere ? Promise.reject(DOWN) : list(range, context),
+      );
+    expect(await alice.keys(kask)).toHaveLength(3);
+    expect(await alice.end(kask)).toMatchObject({
+      status: 503,
+      body: expect.stringContaining('not every datacenter can be asked: too few replicas'),
+    });
+    expect(await findLive(kask, keys)).toEqual([]);
+  });
+
+  it.each([
+    ['fails', () => Promise.reject(DOWN)],
+    ['is pending', () => Promise.resolve('pending' as const)],
+  ])('goes on after a delete that %s, fails, and finds that session again', async (_, result) => {
+    jest.spyOn(kask.app.get(SessionStore), 'delete').mockImplementationOnce(result);
+    expect((await alice.end(kask)).status).toBe(503);
+    expect(await findLive(kask, keys)).toHaveLength(1);
+    expect((await alice.end(kask)).body).toBe('{"ended":1}');
+  });
+
+  it.each([
+    ['fail', () => Promise.reject(DOWN)],
+    ['miss them, as when only another datacenter has them', () => Promise.resolve(undefined)],
+  ])('deletes sessions whose reads %s', async (_, result) => {
+    const get = jest.spyOn(kask.app.get(SessionStore), 'get').mockImplementation(result);
+    expect((await alice.end(kask)).status).toBe(200);
+    get.mockRestore();
+    expect(await findLive(kask, keys)).toEqual([]);
+  });
+});
+
+describe('the headers', () => {
+  beforeAll(async () => (kask = await Application.start(PATIENT)));
+
+  it.each([
+    [{ 'Kask-Owner': '100%' }, 'Kask-Owner must be percent-encoded'],
+    [{ 'Kask-Owner': '%ff' }, 'Kask-Owner must be percent-encoded'],
+    [{ 'Kask-Owner': 'Zoë' }, 'Kask-Owner must be percent-encoded'],
+    [{ 'Kask-Owner': 'a, b' }, 'Kask-Owner must be percent-encoded'],
+    [{ 'Kask-Owner': 'x'.repeat(1_025) }, 'longer than 1024 bytes'],
+    [{ 'Kask-Prefix': 'blog:' }, 'does not begin with Kask-Prefix'],
+    [{ 'Kask-Final': 'yes' }, 'Kask-Final must be'],
+  ])('of a write or renewal are refused if invalid: %#', async (headers, detail) => {
+    const key = alice.newKey();
+    for (const answer of [await alice.put(kask, key, headers), await alice.renew(kask, key, headers)])
+      expect(answer).toMatchObject({ status: 400, body: expect.stringContaining(detail) });
+    expect(await findLive(kask, [key])).toEqual([]);
+  });
+
+  it.each([
+    ['shop:*', { 'Kask-Owner': '' }],
+    ['shop:*', { 'Kask-Except': '%' }],
+    ['shop:', {}],
+  ])('of a request to end %s are refused if invalid: %j', async (pattern, headers) => {
+    const key = await alice.logIn(kask);
+    const request = { method: 'POST', action: '/end', headers: { ...alice.headers, ...headers } };
+    expect((await send(kask, pattern, request)).status).toBe(400);
+    expect(await findLive(kask, [key])).toEqual([key]);
+  });
+
+  it('of a page from another site are refused', async () => {
+    const headers = { ...alice.headers, Origin: 'https://example.org' };
+    const target = `${kask.path('shop:*')}/list`;
+    expect((await exchange(kask.origin, { method: 'POST', target, headers })).status).toBe(403);
+  });
+});
+
+describe('permissions', () => {
+  const as = (name: string) =>
+    new OwnerClient(alice.owner, 'shop:', {
+      'X-Forwarded-Client-Cert': forwardedAs(`spiffe://prod/${name}`),
+    });
+  const ALL = ['read', 'write', 'delete'];
+  const clients = {
+    'spiffe://prod/all': { may: ALL },
+    'spiffe://prod/reader': { may: ['read'] },
+    'spiffe://prod/deleter': { may: ['delete'] },
+    'spiffe://prod/blog': { may: ALL, keys: ['blog:*'] },
+    'spiffe://prod/other': { may: ALL, namespaces: ['other'] },
+  };
+  beforeAll(async () => {
+    const namespaces = { staff: { keys: ['shop:staff:*'] } };
+
+    kask = await Application.start({ ...PATIENT, namespaces, authorization: { clients } });
+  });
+
+  it.each([
+    ['reader', 200, 403],
+    ['deleter', 403, 200],
+    ['blog', 403, 403],
+  ])('give the %s %i for a list, and %i for ending', async (name, ...statuses) => {
+    expect([(await as(name).list(kask)).status, (await as(name).end(kask)).status]).toEqual(statuses);
+  });
+
+  it('apply to each session', async () => {
+    const [own, foreign] = [await as('all').logIn(kask), await as('all').logIn(kask, 'shop:staff:1')];
+    expect(await as('all').keys(kask)).toEqual([own, foreign].sort());
+    expect(await as('other').keys(kask)).toEqual([own]);
+    expect((await as('other').end(kask)).body).toBe('{"ended":1}');
+    expect(await as('all').keys(kask)).toEqual([foreign]);
+  });
+});
+
+describe('across restarts', () => {
+  let embedded: { path: string };
+  beforeEach(() => (embedded = { path: temporaryDirectory() }));
+  afterEach(() => Application.stopRunning());
+  const restart = async (settings = {}) =>
+    (kask = await Application.start({ ...PATIENT, log_level: 'debug', embedded, ...settings }));
+  const storedText = async () => {
+    await kask.stop();
+    return readdirSync(embedded.path)
+      .filter((name) => name.startsWith('sessions'))
+      .map((name) => readFileSync(path.join(embedded.path, name), 'latin1'))
+      .join();
+  };
+  const inMinutes = (minutes: number) => new Date(Date.now() + minutes * 60_000).toISOString();
+
+  it('a move finds the sessions of both places, and keeps those that have moved', async () => {
+    await restart();
+    const [idle, renewed] = [await alice.logIn(kask), await alice.logIn(kask)];
+    const present = { cassandra: { table: 'moved' }, encryption: { key_file: writeKeys() } };
+    const previous = { table: 'values', key_file: 'none' };
+    await restart({ ...present, previous: { ...previous, until: inMinutes(10) } });
+    const early = await alice.logIn(kask);
+    await restart();
+    expect(await alice.keys(kask)).toEqual([idle, renewed, early].sort());
+
+    await restart({ ...present, previous: { ...previous, until: inMinutes(-60) } });
+    await alice.renew(kask, renewed);
+    const late = await alice.logIn(kask);
+    expect(await alice.keys(kask)).toEqual([idle, renewed, early, late].sort());
+    expect((await alice.end(kask, [renewed, late])).body).toBe('{"ended":2}');
+    await restart(present);
+    expect(await alice.keys(kask)).toEqual([renewed, late].sort());
+    expect(await storedText()).not.toContain(late);
+  });
+
+  it('an entry stays readable after the value key of its time is removed', async () => {
+    const key_file = writeKeys();
+    await restart({ encryption: { key_file } });
+    await send(kask, await alice.logIn(kask, alice.newKey(), { 'Kask-TTL': '600' }), { method: 'DELETE' });
+    keyFiles.write(key_file, ['value b', 'row a']);
+    await restart({ encryption: { key_file } });
+    const key = await alice.logIn(kask);
+    expect(await alice.keys(kask)).toEqual([key]);
+  });
+
+  it("an owner's name is in no log, metric or file", async () => {
+    await restart();
+    const key = await alice.logIn(kask);
+    const answers = [await alice.renew(kask, key), await alice.put(kask, 'other'), await alice.end(kask)];
+    const { text } = await kask.http.get('/metrics');
+    expect(kask.logs()).toContainEqual(expect.objectContaining({ sessions: 1 }));
+    expect([JSON.stringify(answers), text, kask.stdout, await storedText()].join()).not.toContain(
+      alice.owner,
+    );
+    expect(kask.stdout).not.toContain(key);
+  });
+});
