@@ -63,6 +63,7 @@ import { SessionsController } from '../../../src/modules/sessions/sessions.contr
 import { SessionsModule } from '../../../src/modules/sessions/sessions.module.js';
 import { type SessionAddress, SessionsService } from '../../../src/modules/sessions/sessions.service.js';
 import { ClaimStore } from '../../../src/modules/storage/claim.store.js';
+import { MetadataStore } from '../../../src/modules/storage/metadata.store.js';
 import { MemoryClaimStore } from '../../../src/modules/storage/embedded/memory-claim.store.js';
 import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { SessionStore } from '../../../src/modules/storage/session.store.js';
@@ -758,6 +759,8 @@ describe('testing', () => {
       .useClass(MemoryTableStore)
       .overrideProvider(ClaimStore)
       .useClass(MemoryClaimStore)
+      .overrideProvider(MetadataStore)
+      .useValue({})
       .compile();
 
   it.each([AppModule, SessionsModule, StorageModule, HealthModule, MetricsModule])(

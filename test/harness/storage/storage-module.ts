@@ -10,6 +10,7 @@ import { ClaimStore } from '../../../src/modules/storage/claim.store.js';
 import { EmbeddedSessionStore } from '../../../src/modules/storage/embedded/embedded-session.store.js';
 import { embeddedProviders } from '../../../src/modules/storage/embedded/embedded.providers.js';
 import { MemoryClaimStore } from '../../../src/modules/storage/embedded/memory-claim.store.js';
+import { MetadataStore } from '../../../src/modules/storage/metadata.store.js';
 import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { TableStore } from '../../../src/modules/storage/table.store.js';
 import { TimestampsService } from '../../../src/modules/storage/timestamps.service.js';
@@ -17,8 +18,8 @@ import { MemoryTableStore } from './memory-table-store.js';
 import { StoreClient } from './store-client.js';
 
 /**
- * Begins a testing module with settings, key records and claims in memory, a silent logger and no metrics of
- * earlier modules.
+ * Begins a testing module with settings, key records and claims in memory, a silent logger, and neither
+ * owners nor the metrics of earlier modules.
  */
 export function storageTestingModule(
   { imports = [], providers }: ModuleMetadata,
@@ -35,6 +36,8 @@ export function storageTestingModule(
     .useClass(MemoryTableStore)
     .overrideProvider(ClaimStore)
     .useClass(MemoryClaimStore)
+    .overrideProvider(MetadataStore)
+    .useValue({})
     .overrideProvider(PinoLogger)
     .useValue(new PinoLogger({ pinoHttp: { level: 'silent' } }));
 }
