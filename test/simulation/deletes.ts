@@ -20,7 +20,7 @@ export interface DeleteResults {
   /** The deletes that processes have received, and the statements that coordinators have got for them. */
   readonly received: number;
   readonly statements: number;
-  /** The deletes that a datacenter lacks, although their process is alive and has nothing pending. */
+  /** The deletes that a datacenter lacks, although they got 202, or their process has nothing pending. */
   readonly dropped: number;
   /**
    * The time until a delete has applied in the datacenter of its process, or Infinity if it never has: for
@@ -43,6 +43,7 @@ interface Delete {
   readonly closesKey: boolean;
   /** The replicas that have got a tombstone which is new enough for this delete. */
   readonly replicas: Node[];
+  isConfirmed: boolean;
   localMs: number;
   lastStatementAt: number;
 }
@@ -64,7 +65,8 @@ export class Deletes {
     for (const node of cluster.nodes) node.onTombstone = (key, cell) => this.recordTombstone(node, key, cell);
   }
 
-  receive({ key, isFinal }: Logout, pod: Pod): void {
+  /** Returns the function that records the confirmation of the delete. */
+  receive({ key, isFinal }: Logout, pod: Pod): () => void {
     const earlier = this.byKey.get(key) ?? [];
     const closesKey = isFinal && pod.service!.closesKeys;
     // A replica that has the tombstone of an earlier final delete needs no further one.
@@ -74,11 +76,13 @@ export class Deletes {
       receivedAt: this.clock.now,
       closesKey,
       replicas,
+      isConfirmed: false,
       localMs: Infinity,
       lastStatementAt: 0,
     };
     if (hasApplied(entry, pod.datacenter)) entry.localMs = 0;
     this.byKey.set(key, [...earlier, entry]);
+    return () => (entry.isConfirmed = true);
   }
 
   /** `healedAt` is the virtual time at which the last fault has ended. */
@@ -117,7 +121,8 @@ export class Deletes {
   /** A process that has not returned to normal may still hold the delete. It breaks another rule. */
   private isDropped(entry: Delete): boolean {
     const isEverywhere = this.cluster.nodes.every(({ datacenter }) => hasApplied(entry, datacenter));
-    return !isEverywhere && entry.pod.actor.isAlive && !entry.pod.service?.abnormality();
+    const { actor, service } = entry.pod;
+    return !isEverywhere && (actor.isAlive ? !service?.abnormality() : entry.isConfirmed);
   }
 }
 

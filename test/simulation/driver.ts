@@ -1,7 +1,7 @@
 import { EventEmitter } from 'node:events';
 import type { QueryOptions } from 'cassandra-driver';
 import { Connection } from './model/connection.js';
-import type { Cell } from './model/node.js';
+import { type Cell, NO_ITEM, type Partition } from './model/node.js';
 import type { ServiceOptions } from './service.js';
 
 /**
@@ -78,25 +78,38 @@ export class Driver extends EventEmitter {
    * Runs a statement on the node in `options.host`. Without a host, only the query for the table's columns
    * succeeds, and the sample of its rows, which finds none.
    */
-  execute(cql: string, [key, value]: [string, Buffer?], options: QueryOptions): Promise<object> {
+  execute(cql: string, [key, ...values]: [string, ...unknown[]], options: QueryOptions): Promise<object> {
     const { host, consistency, timestamp, readTimeout } = options;
-    if (cql.includes(' LIMIT ')) return Promise.resolve({ rows: [] });
+    if (!host && cql.includes(' LIMIT ')) return Promise.resolve({ rows: [] });
     if (!host)
       return cql.includes('.columns')
         ? Promise.resolve({ rows: SCHEMA })
         : Promise.reject(new Error('not in the model'));
-    const cell = cql.startsWith('SELECT') ? undefined : { value, timestamp: Number(timestamp) };
+    // A statement for the metadata table names its items before the other values.
+    const [items, value] = cql.includes('item') ? values : [NO_ITEM, ...values];
+    const cell = { value: value as Buffer | undefined, timestamp: Number(timestamp) };
+    const cells = cql.startsWith('SELECT')
+      ? undefined
+      : new Map([items as string | string[]].flat().map((item) => [item, cell]));
     return this.all
       .find(({ address }) => address === host.address)!
-      .connection.execute({ key, consistency: consistency!, cell }, readTimeout!)
-      .then((found) => (cell ? WRITTEN : createResultSet(cql, key, found)));
+      .connection.execute({ key, consistency: consistency!, cells }, readTimeout!)
+      .then((found) => (cells ? WRITTEN : createResultSet(cql, key, selectItems(found!, values))));
   }
 }
 
-function createResultSet(cql: string, key: string, cell: Cell | undefined): object {
-  const rows = cell?.value
-    ? [{ key, value: cell.value, ttl: 1, written: { toNumber: () => cell.timestamp } }]
-    : [];
+/** Returns the live cells of a read. Only a read of metadata has a start and a limit. */
+function selectItems(partition: Partition, [after, limit]: unknown[]): [string, Cell][] {
+  return [...partition]
+    .filter(([item, { value }]) => value && (after === undefined || item > (after as string)))
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .slice(0, limit as number | undefined);
+}
+
+function createResultSet(cql: string, key: string, cells: [string, Cell][]): object {
+  const rows = cells.map(([item, { value, timestamp }]) => {
+    return { key, item, value, ttl: 1, written: { toNumber: () => timestamp } };
+  });
   let columns = selectedColumns.get(cql);
   if (!columns) selectedColumns.set(cql, (columns = cql.match(/\w+(?=,| FROM)/g)!.map((name) => ({ name }))));
   return { columns, rows, first: () => rows[0] ?? null };

@@ -105,6 +105,10 @@ export const FAULTS = {
   // Unlike a flood, this load is meant to be far below the capacity, so it excuses no failure.
   'many logouts': ({ wiki, random, fault: { load = 0.05 } }) =>
     wiki.start('plain deletes', load * CAPACITY, random),
+  'all processes killed': local(({ site }) => {
+    for (const pod of site.pods) site.kill(pod);
+    return () => site.startMissing();
+  }),
   'nodes slow': ({ network, nodes }) =>
     network.obstruct((one, other) => isAmong(one, nodes) && !(other instanceof Node), SLOW_NODE_MS),
 } satisfies Record<string, (target: FaultTarget) => Repair>;

@@ -2,7 +2,7 @@ import { types } from 'cassandra-driver';
 import { EPOCH_MS } from './model/clock.js';
 import type { Query } from './model/cluster.js';
 import { Connection } from './model/connection.js';
-import type { Cell } from './model/node.js';
+import { type Cell, NO_ITEM } from './model/node.js';
 import type { Service, ServiceOptions } from './service.js';
 
 const { localQuorum, eachQuorum } = types.consistencies;
@@ -56,13 +56,13 @@ export class PlainClient implements Service {
     return { value, timestamp: (EPOCH_MS + this.options.clock.now) * 1_000 };
   }
 
-  private execute(query: Query): Promise<Cell | undefined> {
+  private async execute({ cell, ...query }: Query & { cell?: Cell }): Promise<Cell | undefined> {
     const open = this.connections.filter(({ isOpen }) => isOpen);
     const local = open.filter(({ node }) => node.datacenter === this.options.endpoint.datacenter);
     const usable = local.length > 0 ? local : open;
-    return (
-      usable[this.turn++ % usable.length]?.execute(query, TIMEOUT_MS) ??
-      Promise.reject(new Error('no connections'))
-    );
+    const connection = usable[this.turn++ % usable.length];
+    if (!connection) throw new Error('no connections');
+    const cells = cell && new Map([[NO_ITEM, cell]]);
+    return (await connection.execute({ ...query, cells }, TIMEOUT_MS))?.get(NO_ITEM);
   }
 }

@@ -1,5 +1,6 @@
 import { CASES, codfw, eqiad, testbed } from './cases.js';
 import { CAPACITY, type Fault } from './faults.js';
+import { Kask } from './kask.js';
 import { PlainClient } from './plain-client.js';
 import { type Schedule, generateSchedule } from './schedule.js';
 import { simulate, wrongAnswers } from './simulation.js';
@@ -99,6 +100,24 @@ describe('Kask', () => {
     const { failedLogouts } = await run(light(faults, { deletesTwice: true, maxAftermathSeconds: 120 }));
     expect(failedLogouts).toBeGreaterThan(0);
   });
+
+  it.each([
+    ['the other datacenter', codfw],
+    ['its own nodes', eqiad],
+  ])(
+    'applies logouts in %s within 30 s of their return, without hints or their processes',
+    async (_, place) => {
+      const faults = [
+        place('nodes killed', [5, 45]),
+        eqiad('many logouts', [10, 20]),
+        eqiad('all processes killed', [35, 5]),
+      ];
+      const schedule = light(faults, { processes: 3, hintsPerSecond: 0, maxAftermathSeconds: 30 });
+      const { deletes } = await simulate(schedule, Kask);
+      expect(deletes.received).toBeGreaterThan(300);
+      expect(deletes.dropped).toBe(0);
+    },
+  );
 
   it('slows no more than 100 reads of each process in a deployment', async () => {
     const { slow, failed } = await run(testbed([eqiad('deployment', [12, 0])]));

@@ -134,7 +134,8 @@ class Simulation {
     );
     await clock.runUntil(() => this.isOver, this.random.fork());
     const deletes = this.deletes.summarize(healedAt);
-    if (deletes.dropped > 0) this.violate('a delete was dropped, although its process is alive');
+    if (deletes.dropped > 0)
+      this.violate('a delete was dropped, although it was confirmed or its process is alive');
     const { recoveryMs, served } = this.recovery;
     return { ...this.result, recoveryMs, served, deletes };
   }

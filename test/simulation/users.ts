@@ -30,8 +30,8 @@ export interface UsersOptions extends Surroundings {
   readonly clientTimeoutMs: number;
   readonly deletesTwice?: boolean;
   readonly onAnswer: (answer: Answer) => void;
-  /** Called when a process receives a delete. */
-  readonly onDelete: (logout: Logout, pod: Pod) => void;
+  /** Called when a process receives a delete. Its result is called if the process confirms the delete. */
+  readonly onDelete: (logout: Logout, pod: Pod) => () => void;
 }
 
 export interface Logout {
@@ -200,8 +200,9 @@ export class Users {
     // A paused process does not see a request whose client has given up.
     clock.after(0, pod.actor, () => {
       if (!timeout.run) return;
-      if (logout) onDelete(logout, pod);
-      call(service).then(end, () => end('failed'));
+      const onConfirmed = logout && onDelete(logout, pod);
+      const onResult = (verdict: Verdict) => (onConfirmed?.(), end(verdict));
+      call(service).then(onResult, () => end('failed'));
     }).isMessage = true;
   }
 }

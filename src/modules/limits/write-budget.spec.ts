@@ -5,6 +5,7 @@ import { Settings } from '../../config/settings.js';
 import type { ProblemException } from '../../http/problems/problem.exception.js';
 import { NamespacesModule } from '../namespaces/namespaces.module.js';
 import { LocksModule } from '../locks/locks.module.js';
+import { OwnersModule } from '../owners/owners.module.js';
 import { SessionsService } from '../sessions/sessions.service.js';
 import { SessionStore } from '../storage/session.store.js';
 import { StorageModule } from '../storage/storage.module.js';
@@ -49,7 +50,7 @@ describe('a budget of 3,000 bytes a second', () => {
     jest.replaceProperty(Error, 'stackTraceLimit', 0);
     const one = Object.assign(new NamespaceSettings(), { keys: ['one'], write_bytes_per_second: 3_000 });
     const metadata = {
-      imports: [LimitsModule, LocksModule, NamespacesModule, StorageModule, TracingModule],
+      imports: [LimitsModule, LocksModule, NamespacesModule, OwnersModule, StorageModule, TracingModule],
       providers: [SessionsService],
     };
     const module = await storageTestingModule(metadata, { namespaces: { one } })

@@ -3,6 +3,7 @@ import path from 'node:path';
 import { OwnerIndex } from '../../../src/modules/owners/owner-index.js';
 import { MAX_LISTED_ENTRIES } from '../../../src/modules/owners/owners.service.js';
 import { MetadataStore } from '../../../src/modules/storage/metadata.store.js';
+import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { SessionStore } from '../../../src/modules/storage/session.store.js';
 import { StorageError } from '../../../src/modules/storage/storage-error.js';
 import { ownerContract } from '../../contract/owner-contract.js';
@@ -10,6 +11,7 @@ import { forwardedAs } from '../../harness/http/forwarded-certificate.js';
 import { send } from '../../harness/http/lock-client.js';
 import { findLive, OwnerClient } from '../../harness/http/owner-client.js';
 import { exchange } from '../../harness/http/raw-http.js';
+import { REPOSITORY } from '../../harness/repository.js';
 import { Application } from '../../harness/service/application.js';
 import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
 import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
@@ -274,6 +276,24 @@ describe('across restarts', () => {
     await restart({ encryption: { key_file } });
     const key = await alice.logIn(kask);
     expect(await alice.keys(kask)).toEqual([key]);
+  });
+
+  // Correct the code, and never the example. On Cassandra, the key of a row is split into `key` and `item`,
+  // and the first 8 bytes of its value are the write time.
+  it.each([false, true])('the fixed example is read (encrypted: %s)', async (isEncrypted) => {
+    const example = (name: string) => path.join(REPOSITORY, 'test/stored-examples', name);
+    const { rows } = JSON.parse(readFileSync(example('metadata.json'), 'utf8')).owners[Number(isEncrypted)];
+    await restart(isEncrypted ? { encryption: { key_file: example('encryption.keys') } } : {});
+    for (const { key, valueHex } of rows) {
+      const options = { ...kask.app.get(RequestContextService).create(), ttlSeconds: 0 };
+      await kask.app.get(SessionStore).set({ table: '', key }, Buffer.from(valueHex, 'hex'), options);
+    }
+    for (const key of ['sess:own', 'sess:taken']) await send(kask, key, { method: 'PUT', body: 'x' });
+    const [zofie, bob] = [new OwnerClient('Žofie', 'sess:'), new OwnerClient('bob', 'sess:')];
+    expect([await zofie.keys(kask), await bob.keys(kask)]).toEqual([['sess:own'], ['sess:taken']]);
+    await zofie.end(kask);
+    await zofie.logIn(kask, 'sess:own');
+    expect(await findLive(kask, ['sess:own', 'sess:taken'])).toEqual(['sess:taken']);
   });
 
   it("an owner's name is in no log, metric or file", async () => {

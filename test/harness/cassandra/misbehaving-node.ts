@@ -5,6 +5,7 @@ import { FrameSplitter, HEADER_BYTES, OPCODE, Reader, readExecution } from './fr
 import {
   inet,
   int,
+  noItems,
   prepared,
   rows,
   sessionRows,
@@ -26,7 +27,7 @@ export interface ClientMessage {
 }
 
 export interface Execution {
-  statement: 'get' | 'set' | 'delete';
+  statement: 'get' | 'set' | 'delete' | 'listItems' | 'changeItems';
   consistency: number;
   key: string;
   value?: Buffer;
@@ -59,7 +60,7 @@ export interface NodeOptions {
 
 /**
  * A server that speaks as much of version 4 of the protocol as the driver and the statements of a session
- * need, and breaks its rules when a test asks for it. Rows are kept in a map.
+ * need, and breaks its rules when a test asks for it. Rows are kept in a map, and metadata is discarded.
  */
 export class MisbehavingNode {
   readonly messages: ClientMessage[] = [];
@@ -166,6 +167,7 @@ export class MisbehavingNode {
 
   private execute({ statement, key, value }: Execution): Buffer {
     if (statement === 'get') return sessionRows(key, this.rows.get(key));
+    if (statement === 'listItems') return noItems();
     if (statement === 'set' && value) this.rows.set(key, value);
     else this.rows.delete(key);
     return VOID;
@@ -238,11 +240,14 @@ export function frame(stream: number, opcode: number, body: Buffer = Buffer.allo
 /** This node uses the text of a prepared statement as its id. */
 function executionOf(message: Buffer): Execution {
   const { cql, consistency, values, timestamp } = readExecution(new Reader(message), String);
+  const key = String(values[0]);
+  if (cql.includes(' item'))
+    return { statement: cql.startsWith('SELECT') ? 'listItems' : 'changeItems', consistency, key };
   const statement = cql.startsWith('SELECT') ? 'get' : cql.startsWith('INSERT') ? 'set' : 'delete';
   return {
     statement,
     consistency,
-    key: String(values[0]),
+    key,
     value: values[1] ?? undefined,
     ttlSeconds: values[2]?.readInt32BE(),
     timestamp: timestamp === undefined ? undefined : Number(timestamp),

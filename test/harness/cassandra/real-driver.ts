@@ -7,6 +7,7 @@ import { CassandraService } from '../../../src/modules/storage/cassandra/cassand
 import { ClusterClockService } from '../../../src/modules/storage/cassandra/cluster-clock.service.js';
 import { ClusterConnectionService } from '../../../src/modules/storage/cassandra/connection/cluster-connection.service.js';
 import { STRAGGLER_MS } from '../../../src/modules/storage/cassandra/connection/contact-points.js';
+import { JournalReplayService } from '../../../src/modules/storage/cassandra/deletes/journal-replay.service.js';
 import { HARMLESS_DELETE_KEY } from '../../../src/modules/storage/cassandra/statements/statements.js';
 import { RequestContextService } from '../../../src/modules/storage/request-context.service.js';
 import { eventually } from '../poll.js';
@@ -59,6 +60,8 @@ export async function init(settings: Partial<CassandraSettings> = {}): Promise<v
   const all = Object.assign(new CassandraSettings(), { hosts: [node.address], port: node.port }, settings);
   app = await cassandraModule(Object.assign(new Settings(), { cassandra: all }), lines)
     .overrideProvider(ClusterClockService)
+    .useValue({})
+    .overrideProvider(JournalReplayService)
     .useValue({})
     .compile();
   await app.init();

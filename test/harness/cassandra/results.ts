@@ -28,9 +28,20 @@ export function sessionRows(key: string, value: Buffer | undefined): Buffer {
   );
 }
 
-/** The answer to PREPARE for a statement of a session. Its id is its text. */
+/** The result of a read of metadata, which finds nothing. */
+export function noItems(): Buffer {
+  const { text, blob, int, bigint } = TYPE;
+  return rows({ key: text, item: text, value: blob, ttl: int, written: bigint }, []);
+}
+
+/** The answer to PREPARE. Its id is its text. */
 export function prepared(cql: string): Buffer {
-  const markers = { key: TYPE.text, ...(cql.startsWith('INSERT') && { value: TYPE.blob, ttl: TYPE.int }) };
+  const markers = {
+    key: TYPE.text,
+    ...(cql.includes(' item') && { item: cql.includes(' IN ') ? TYPE.textSet : TYPE.text }),
+    ...(cql.startsWith('INSERT') && { value: TYPE.blob, ttl: TYPE.int }),
+    ...(cql.includes(' LIMIT ') && { limit: TYPE.int }),
+  };
   const head = [int(4), string(cql), int(ONE_TABLE), int(Object.keys(markers).length), int(1), short(0)];
   return Buffer.concat([...head, specs(markers), int(0x04), int(0)]);
 }

@@ -65,7 +65,7 @@ export class SimulatedCassandra implements StatementRunner {
     const outcomes = new Counter({ name: 'reads', help: 'reads', labelNames: ['outcome'], registers: [] });
     const timestamps = new TimestampsService();
     const contexts = new RequestContextService(new Settings(), timestamps);
-    const journal = { record: () => Promise.resolve() };
+    const journal = { record: () => Promise.resolve(false) };
     const deletes = new DeletesService(
       this,
       failover,

@@ -1,5 +1,5 @@
 import { types } from 'cassandra-driver';
-import { type Cell, isNewer, Node, type Surroundings } from './node.js';
+import { type Cell, isNewer, merge, NO_ITEM, Node, type Partition, type Surroundings } from './node.js';
 
 const { one, eachQuorum } = types.consistencies;
 const { unavailableException, readTimeout, writeTimeout } = types.responseErrorCodes;
@@ -22,17 +22,17 @@ export interface Layout {
   readonly hintsPerSecond: number;
 }
 
-/** A statement: a write of `cell`, or a read if `cell` is missing. */
+/** A statement: a write of `cells`, or a read of the whole partition if they are missing. */
 export interface Query {
   readonly key: string;
   readonly consistency: types.consistencies;
-  readonly cell?: Cell;
+  readonly cells?: Partition;
 }
 
 export interface Reply {
   /** An error code of the native protocol. */
   readonly error?: number;
-  readonly cell?: Cell;
+  readonly cells?: Partition;
 }
 
 /** The state of a statement while its coordinator waits for replicas. */
@@ -100,8 +100,8 @@ export class Cluster {
 
   /** Puts a value on all replicas, as if it had been written long before the run. */
   preload(key: string, value: Buffer): void {
-    const cell = { value, timestamp: 0 };
-    for (const node of this.findReplicas(key).flat()) node.store(key, cell);
+    const cells = new Map([[NO_ITEM, { value, timestamp: 0 }]]);
+    for (const node of this.findReplicas(key).flat()) node.store(key, cells);
   }
 
   /** Updates all failure detectors. Call this after a node is stopped, started, paused or resumed. */
@@ -111,13 +111,14 @@ export class Cluster {
 
   /** Coordinates a statement. Calls `send` once with the reply, unless the coordinator is killed first. */
   execute(coordinator: Node, query: Query, send: (reply: Reply) => void): void {
-    if (query.cell && !query.cell.value) this.onDelete?.(query.key);
+    const row = query.cells?.get(NO_ITEM);
+    if (row && !row.value) this.onDelete?.(query.key);
     coordinator.inThread(() => {
       const { clock } = this.surroundings;
-      const { key, consistency, cell } = query;
-      const timeoutMs = cell ? TIMEOUT_MS.write : TIMEOUT_MS.read;
+      const { key, consistency, cells } = query;
+      const timeoutMs = cells ? TIMEOUT_MS.write : TIMEOUT_MS.read;
       const timeout = clock.after(timeoutMs, coordinator.actor, () =>
-        reply({ error: cell ? writeTimeout : readTimeout }),
+        reply({ error: cells ? writeTimeout : readTimeout }),
       );
       const reply = (result: Reply): void => {
         if (!timeout.run) return;
@@ -134,14 +135,14 @@ export class Cluster {
       const coordination = {
         key,
         consistency,
-        cell,
+        cells,
         coordinator,
         alive,
         awaited,
         reply,
         expiresAt: timeout.at,
       };
-      if (cell) this.write(coordination, cell);
+      if (cells) this.write(coordination, cells);
       else this.read(coordination);
     });
   }
@@ -155,13 +156,13 @@ export class Cluster {
    * Sends a write to all live replicas. In each remote datacenter, one random replica forwards it. The
    * coordinator stores a hint for each replica that has not acknowledged the write by the timeout.
    */
-  private write(coordination: Coordination, cell: Cell): void {
+  private write(coordination: Coordination, cells: Partition): void {
     const { clock, network, random } = this.surroundings;
     const { coordinator, key, alive, awaited, reply } = coordination;
     const done: Node[] = [];
     const hints = clock.after(TIMEOUT_MS.write, coordinator.actor, () => {
       for (const node of this.findReplicas(key).flat())
-        if (!done.includes(node)) coordinator.addHint(node, key, cell);
+        if (!done.includes(node)) coordinator.addHint(node, key, cells);
     });
     const acknowledge = (replica: Node): void => {
       if (done.push(replica) === alive.length * REPLICAS) hints.clear();
@@ -172,7 +173,7 @@ export class Cluster {
         this.ask(coordination, {
           from,
           replica,
-          task: () => replica.store(key, cell),
+          task: () => replica.store(key, cells),
           onAnswer: () => acknowledge(replica),
         });
     };
@@ -190,18 +191,18 @@ export class Cluster {
   private read(coordination: Coordination): void {
     const { clock, random } = this.surroundings;
     const { coordinator, key, consistency, awaited } = coordination;
-    const answers = new Map<Node, Cell | undefined>();
+    const answers = new Map<Node, Partition>();
     const readFrom = (replica: Node): void => {
-      let cell: Cell | undefined;
+      let cells: Partition;
       const onAnswer = (): void => {
-        if (answers.set(replica, cell).size !== awaited.length * QUORUM) return;
+        if (answers.set(replica, cells).size !== awaited.length * QUORUM) return;
         speculation?.clear();
         this.repair(coordination, answers);
       };
       this.ask(coordination, {
         from: coordinator,
         replica,
-        task: () => (cell = replica.rows.get(key)),
+        task: () => (cells = new Map(replica.partitions.get(key))),
         onAnswer,
       });
     };
@@ -218,20 +219,19 @@ export class Cluster {
   }
 
   /**
-   * Blocking read repair: writes the newest cell to the replicas that answered without it, and then replies.
+   * Blocking read repair: writes the newest cells to the replicas that answered without them, and then replies.
    */
-  private repair(coordination: Coordination, answers: Map<Node, Cell | undefined>): void {
+  private repair(coordination: Coordination, answers: Map<Node, Partition>): void {
     const { coordinator: from, key, reply } = coordination;
-    let cell: Cell | undefined;
-    for (const each of answers.values()) if (isNewer(each, cell)) cell = each;
+    const cells = answers.values().reduce(merge, new Map<string, Cell>());
     let repairs = 0;
-    const onAnswer = () => --repairs === 0 && reply({ cell });
+    const onAnswer = () => --repairs === 0 && reply({ cells });
     for (const [replica, found] of answers) {
-      if (!isNewer(cell, found)) continue;
+      if (!cells.entries().some(([item, cell]) => isNewer(cell, found.get(item)))) continue;
       repairs++;
-      this.ask(coordination, { from, replica, task: () => replica.store(key, cell!), onAnswer });
+      this.ask(coordination, { from, replica, task: () => replica.store(key, cells), onAnswer });
     }
-    if (repairs === 0) reply({ cell });
+    if (repairs === 0) reply({ cells });
   }
 
   /** Sends a task to a replica. Calls `onAnswer` when the replica's answer reaches the coordinator. */

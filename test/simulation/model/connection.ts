@@ -2,7 +2,7 @@ import { errors } from 'cassandra-driver';
 import type { Actor } from './clock.js';
 import type { Cluster, Query } from './cluster.js';
 import type { Endpoint } from './network.js';
-import type { Cell, Node, Surroundings } from './node.js';
+import type { Node, Partition, Surroundings } from './node.js';
 
 export interface ConnectionOptions extends Surroundings {
   readonly cluster: Cluster;
@@ -54,10 +54,10 @@ export class Connection {
   }
 
   /**
-   * Sends a statement, and resolves with the cell that a read finds. Rejects as cassandra-driver does: with a
+   * Sends a statement, and resolves with the cells that a read finds. Rejects as cassandra-driver does: with a
    * ResponseError, an OperationTimedOutError (up to a second after `timeoutMs`), or a socket error.
    */
-  execute(query: Query, timeoutMs: number): Promise<Cell | undefined> {
+  execute(query: Query, timeoutMs: number): Promise<Partition | undefined> {
     const { client, node, requests } = this;
     const { clock, network, cluster } = this.options;
     return new Promise((resolve, reject) => {
@@ -66,10 +66,10 @@ export class Connection {
       requests.add(request);
       if (this.peer !== node.actor) return;
       network.send(client, node, () =>
-        cluster.execute(node, query, ({ error, cell }) =>
+        cluster.execute(node, query, ({ error, cells }) =>
           network.send(node, client, () => {
             if (!requests.delete(request)) return;
-            if (error === undefined) resolve(cell);
+            if (error === undefined) resolve(cells);
             else reject(new errors.ResponseError(error, 'the model has refused the statement'));
           }),
         ),

@@ -27,6 +27,10 @@ export interface Cell {
   readonly timestamp: number;
 }
 
+/** The cells of a partition, by the name of their item. The row of a session is the item NO_ITEM. */
+export type Partition = Map<string, Cell>;
+export const NO_ITEM = '';
+
 /** The parts that everything in one simulation shares. */
 export interface Surroundings {
   readonly clock: Clock;
@@ -43,18 +47,24 @@ interface Peer {
   /** The virtual time from which hints may be delivered. */
   hintsFrom: number;
   /** The writes that the other node has missed, the oldest first. */
-  readonly hints: { key: string; cell: Cell }[];
+  readonly hints: { key: string; cells: Partition }[];
 }
 
 /**
  * Returns whether `cell` replaces `other`. As in Cassandra, the later timestamp wins, and a tombstone wins a
  * tie.
  */
-export function isNewer(cell: Cell | undefined, other: Cell | undefined): boolean {
-  if (!cell || !other) return cell !== undefined;
+export function isNewer(cell: Cell, other: Cell | undefined): boolean {
+  if (!other) return true;
   return (
     cell.timestamp > other.timestamp || (cell.timestamp === other.timestamp && !cell.value && !!other.value)
   );
+}
+
+/** Adds the cells to a partition, unless it already has newer ones. */
+export function merge(partition: Partition, cells: Partition): Partition {
+  for (const [item, cell] of cells) if (isNewer(cell, partition.get(item))) partition.set(item, cell);
+  return partition;
 }
 
 /**
@@ -64,7 +74,7 @@ export function isNewer(cell: Cell | undefined, other: Cell | undefined): boolea
  */
 export class Node implements Endpoint {
   actor = new Actor();
-  readonly rows = new Map<string, Cell>();
+  readonly partitions = new Map<string, Partition>();
   /** For each connected client, the function that closes its connection. */
   readonly clients = new Map<Endpoint, () => void>();
   /** The latest virtual time at which the node is known to be overloaded. It can lie in the future. */
@@ -154,14 +164,14 @@ export class Node implements Endpoint {
     if (next) this.inThread(next);
   }
 
-  /** Stores the cell, unless the row already has a newer one. */
-  store(key: string, cell: Cell): void {
-    if (!cell.value) this.onTombstone?.(key, cell);
-    if (isNewer(cell, this.rows.get(key))) this.rows.set(key, cell);
+  store(key: string, cells: Partition): void {
+    const row = cells.get(NO_ITEM);
+    if (row && !row.value) this.onTombstone?.(key, row);
+    this.partitions.set(key, merge(this.partitions.get(key) ?? new Map<string, Cell>(), cells));
   }
 
-  addHint(target: Node, key: string, cell: Cell): void {
-    this.peer(target).hints.push({ key, cell });
+  addHint(target: Node, key: string, cells: Partition): void {
+    this.peer(target).hints.push({ key, cells });
   }
 
   /** Delivers up to `count` hints to each node that can receive them. Hints cost no CPU time in the model. */
@@ -169,7 +179,7 @@ export class Node implements Endpoint {
     for (const [target, { hints, isReachable, hintsFrom }] of this.peers) {
       const isDue = hints.length > 0 && isReachable && this.surroundings.clock.now >= hintsFrom;
       if (!isDue || target.hintPauses > 0 || !this.answers(target)) continue;
-      for (const { key, cell } of hints.splice(0, count)) target.store(key, cell);
+      for (const { key, cells } of hints.splice(0, count)) target.store(key, cells);
     }
   }
 

@@ -8,6 +8,11 @@ import { CassandraMetadataStore } from '../cassandra-metadata.store.js';
 import type { StatementContext } from '../cassandra.service.js';
 import { PendingDeleteList, type RowDelete } from './pending-delete-list.js';
 
+/**
+ * The pause between two reads of the directory. A segment is replayed only if both have found the same
+ * version, so a record that takes less than this time cannot arrive after its segment has been read.
+ */
+export const SETTLE_MS = 5_000;
 /** The list with an item for each segment. The name of that item is the key of the segment. */
 const DIRECTORY = 'deletes';
 /**
@@ -30,9 +35,9 @@ export type JournalRecord = Item & RowDelete;
 
 /**
  * Keeps pending deletes in the metadata table, so that they outlive their process. Each process fills one
- * segment after the other, and writes a segment's item in the directory again after each record. A reader
- * removes only the version of that item that it has read, so a later record lists the segment again. No clock
- * decides whether a record is found.
+ * segment after the other, and writes a segment's item in the directory again with each record. A reader
+ * removes only the version of that item that it has read, so a later record lists the segment again. The
+ * clocks of the processes need not agree.
  *
  * Source: docs/change/deletes.md#pending-deletes.
  */
@@ -66,8 +71,8 @@ export class DeleteJournal {
     return Math.max(this.pending.oldestSeconds, ...ages);
   }
 
-  /** Stores a delete of the PendingDeleteList in the datacenter in use. Only warns if there is no table. */
-  async record(target: RowDelete, context: StatementContext): Promise<void> {
+  /** Stores a delete of the PendingDeleteList in the datacenter in use. Resolves with false without a table. */
+  async record(target: RowDelete, context: StatementContext): Promise<boolean> {
     if (this.open.records === SEGMENT_RECORDS) {
       const key = `${DIRECTORY}:${this.timestamps.next()}:${Math.random()}`;
       this.open = { key, records: 0, createdAt: Date.now(), version: 0 };
@@ -79,16 +84,23 @@ export class DeleteJournal {
       const value = Buffer.from(JSON.stringify(content));
       return this.metadata.put({ key, name, value, version, ttlSeconds: TTL_SECONDS }, context);
     };
-    try {
-      await put(segment.key, `${++segment.records}`, { row: target.row, timestamp: target.timestamp });
+    const listSegment = (): Promise<void> => {
       // A segment can be in use for weeks. Its records that the list no longer has are done.
       const count = Math.min(segment.records, this.pending.size);
       const since = Math.round(Math.max(segment.createdAt, Date.now() - this.pending.oldestSeconds * 1000));
-      await put(DIRECTORY, segment.key, { count, since });
-      this.pending.markRecorded(target);
+      return put(DIRECTORY, segment.key, { count, since });
+    };
+    const { row, timestamp } = target;
+    const sentAt = performance.now();
+    try {
+      // Both at once, because during a fallback each statement crosses the link.
+      await Promise.all([put(segment.key, `${++segment.records}`, { row, timestamp }), listSegment()]);
+      if (performance.now() - sentAt > SETTLE_MS / 2) await listSegment();
+      return true;
     } catch (error) {
       if (!(error instanceof TableMissingError)) throw error;
       this.logMissingTable(error.message);
+      return false;
     }
   }
 

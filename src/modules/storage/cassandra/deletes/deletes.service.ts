@@ -174,8 +174,10 @@ export class DeletesService {
     } catch (error) {
       if (!isWorthRepeating(error)) throw error;
       const pending = this.pending.add(target, { reason: error.message });
-      const steps = [this.deleteInDatacenterInUse(pending, context), this.journal.record(pending, context)];
-      for (const step of await Promise.allSettled(steps)) if (step.status === 'rejected') throw step.reason;
+      const recording = this.journal.record(pending, context);
+      const steps = await Promise.allSettled([this.deleteInDatacenterInUse(pending, context), recording]);
+      for (const step of steps) if (step.status === 'rejected') throw step.reason;
+      if (await recording) this.pending.markRecorded(pending);
       return 'pending';
     }
   }

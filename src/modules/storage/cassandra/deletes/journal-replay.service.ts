@@ -3,11 +3,9 @@ import { PinoLogger } from 'nestjs-pino';
 import { onceAMinute } from '../../../../logging/log-throttle.js';
 import { TableMissingError } from '../../metadata.store.js';
 import { describeCheckError } from '../../storage-error.js';
-import { DeleteJournal } from './delete-journal.js';
+import { DeleteJournal, SETTLE_MS } from './delete-journal.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
 
-/** The pause between rounds. With an empty journal, a round is one read. */
-const INTERVAL_MS = 5_000;
 /** The pause before the first round, which is short so that the metrics of a new process are soon right. */
 const FIRST_ROUND_MS = 1_000;
 /** The most segments of one round, so that the directory is read again while a large backlog drains. */
@@ -16,7 +14,7 @@ const SEGMENTS_PER_ROUND = 16;
 /**
  * Has the deletes of the journal repeated, whichever process has recorded them. All processes do this without
  * an agreement, because a second repeat does no harm. A random order lets them share a large backlog, and
- * keeps rows whose replicas stay down from blocking the others.
+ * keeps rows whose replicas stay down from blocking the others. With an empty journal, a round is one read.
  */
 @Injectable()
 export class JournalReplayService implements OnModuleInit, OnApplicationShutdown {
@@ -44,7 +42,7 @@ export class JournalReplayService implements OnModuleInit, OnApplicationShutdown
   private schedule(delayMs: number): void {
     const runRound = async (): Promise<void> => {
       await this.replay().catch((error: unknown) => this.afterFailure(error));
-      if (this.timer) this.schedule(INTERVAL_MS);
+      if (this.timer) this.schedule(SETTLE_MS);
     };
     this.timer = setTimeout(() => void runRound(), delayMs).unref();
   }
@@ -52,7 +50,7 @@ export class JournalReplayService implements OnModuleInit, OnApplicationShutdown
   private async replay(): Promise<void> {
     const versions = new Map(this.journal.segments.map(({ name, version }) => [name, version]));
     await this.journal.readDirectory({ isEverywhere: true });
-    // A segment that has changed since the last round has a live process, which repeats its deletes itself.
+    // A segment that has just changed may lack a record yet, and its process repeats the deletes itself.
     const idle = this.journal.segments.filter(({ name, version }) => versions.get(name) === version);
     for (const segment of shuffle(idle).slice(0, SEGMENTS_PER_ROUND))
       await this.journal.replay(segment, (page) => this.repeats.repeatAll(shuffle(page), 'everywhere'));

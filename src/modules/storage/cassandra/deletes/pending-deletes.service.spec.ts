@@ -10,11 +10,13 @@ import { rowOf, TABLES } from '../../../../../test/harness/storage/stored-sessio
 import { MAX_PENDING_DELETES } from '../../../../config/capacity.js';
 import { Settings } from '../../../../config/settings.js';
 import { NoSlotError } from '../../load-shedding/load-shedding.service.js';
+import { TableMissingError } from '../../metadata.store.js';
 import { RequestContextService } from '../../request-context.service.js';
 import type { Row } from '../../session.store.js';
 import { StorageError } from '../../storage-error.js';
 import { toStorageError } from '../errors/classification.js';
 import { CassandraService, type StatementContext } from '../cassandra.service.js';
+import { CassandraMetadataStore } from '../cassandra-metadata.store.js';
 import { DeletesService } from './deletes.service.js';
 import { FailoverService } from '../failover/failover.service.js';
 import { FINAL, PendingDeleteList, type RowDelete } from './pending-delete-list.js';
@@ -22,7 +24,8 @@ import { PendingDeletesService } from './pending-deletes.service.js';
 import type { StatementName, StatementRequest } from '../statements/statements.js';
 
 // These tests follow a delete from its request in DeletesService to its last repeat. The timestamp of a plain
-// delete is the subject of `cassandra-session.store.spec.ts`.
+// delete is the subject of `cassandra-session.store.spec.ts`. There is no metadata table here, so no delete is
+// recorded: see `delete-journal.spec.ts`.
 
 const KEY = 'enwiki:MWSession:secret';
 /** A move changes the table of a session's row, or its key. */
@@ -73,6 +76,8 @@ describe('DeletesService and PendingDeletesService', () => {
     const module = await cassandraModule(Object.assign(new Settings(), { shutdown_timeout_ms: 400 }), logs)
       .overrideProvider(CassandraService)
       .useValue({ run, lastStatement })
+      .overrideProvider(CassandraMetadataStore)
+      .useValue({ put: () => Promise.reject(new TableMissingError()) })
       .overrideProvider(FailoverService)
       .useValue(failover)
       .compile();
@@ -455,6 +460,7 @@ describe('DeletesService and PendingDeletesService', () => {
       const reason = 'too few replicas';
       expect(logs).toMatchObject([
         { level: 'warn', msg: 'a delete is pending until every datacenter acknowledges it', reason },
+        { level: 'warn', msg: expect.stringContaining('a restart forgets them: run kask schema apply') },
         { msg: 'deletes are pending until every datacenter acknowledges them', pending: 2, reason },
         { level: 'warn', pending: 2, oldest_seconds: expect.any(Number) as number },
         { level: 'info', msg: 'no delete is pending any more' },

@@ -8,7 +8,7 @@ import {
   write,
 } from '../../../../../test/harness/cassandra/real-driver.js';
 import { eventually } from '../../../../../test/harness/poll.js';
-import { METADATA_STATEMENTS } from './metadata-statements.js';
+import { metadataStatements } from './metadata-statements.js';
 import { statementsFor } from './statements.js';
 
 useRealDriver();
@@ -16,9 +16,8 @@ useRealDriver();
 it('prepares the statements before the first request, and keeps one connection', async () => {
   await start();
   const prepares = (): number => node.messages.filter(({ opcode }) => opcode === OPCODE.prepare).length;
-  const distinct =
-    new Set(Object.values(statementsFor('kask.values')).map(({ cql }) => cql)).size +
-    METADATA_STATEMENTS.length;
+  const all = { ...statementsFor('kask.values'), ...metadataStatements('kask.kask_metadata') };
+  const distinct = new Set(Object.values(all).map(({ cql }) => cql)).size;
   expect([prepares(), node.executions().length]).toEqual([distinct, 1]);
   await write();
   expect(await read()).toEqual({ value: VALUE, ttlSeconds: 0 });

@@ -1,0 +1,302 @@
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { errors, types } from 'cassandra-driver';
+import { register } from 'prom-client';
+import { cassandraModule, type LoggedLine } from '../../../../../test/harness/cassandra/cassandra-module.js';
+import { REPOSITORY } from '../../../../../test/harness/repository.js';
+import { MAX_PENDING_DELETES } from '../../../../config/capacity.js';
+import { Settings } from '../../../../config/settings.js';
+import { type Item, type ItemRange, TableMissingError } from '../../metadata.store.js';
+import { StorageError } from '../../storage-error.js';
+import { CassandraMetadataStore } from '../cassandra-metadata.store.js';
+import { CassandraService } from '../cassandra.service.js';
+import { toStorageError } from '../errors/classification.js';
+import { FailoverService } from '../failover/failover.service.js';
+import type { StatementRequest } from '../statements/statements.js';
+import { DeleteJournal } from './delete-journal.js';
+import { DeletesService } from './deletes.service.js';
+import { JournalReplayService } from './journal-replay.service.js';
+import { FINAL, PendingDeleteList, type RowDelete } from './pending-delete-list.js';
+import { PendingDeletesService } from './pending-deletes.service.js';
+
+const TABLE = 'kask.values';
+const DOWN = new StorageError('unavailable', 'too few replicas');
+const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
+const wait = (seconds: number) => jest.advanceTimersByTimeAsync(seconds * 1_000);
+
+/** The metadata table, with the timestamps and tombstones of Cassandra. */
+class Table {
+  /** An item without a value is a tombstone. */
+  readonly lists = new Map<string, Map<string, Omit<Item, 'value'> & { value?: Buffer }>>();
+  readonly reads: ItemRange[] = [];
+  /** Can delay or fail a write. */
+  beforePut: (item: Item) => unknown = () => undefined;
+
+  async list(range: ItemRange) {
+    this.reads.push(range);
+    if (range.isEverywhere && isCut) throw DOWN;
+    const live = this.live(range.key).filter(({ name }) => name > (range.after ?? ''));
+    return Promise.resolve(live.sort((a, b) => (a.name < b.name ? -1 : 1)).slice(0, range.limit));
+  }
+
+  async put(item: Item) {
+    await this.beforePut(item);
+    const list = this.lists.getOrInsert(item.key, new Map());
+    if (item.version > (list.get(item.name)?.version ?? 0)) list.set(item.name, item);
+  }
+
+  remove(items: Item[]) {
+    const version = Math.max(...items.map((item) => item.version));
+    for (const { key, name } of items) {
+      const list = this.lists.get(key)!;
+      if (version >= list.get(name)!.version) list.set(name, { key, name, version, ttlSeconds: 0 });
+    }
+    return Promise.resolve();
+  }
+
+  live(key?: string) {
+    const lists = key ? [this.lists.get(key) ?? new Map<string, Item>()] : [...this.lists.values()];
+    return lists.flatMap((list) => [...list.values()].filter(({ value }) => value));
+  }
+}
+
+let table: Table;
+let isCut: boolean;
+/** Can fail a statement for a session. */
+let beforeStatement: (request: StatementRequest) => void;
+/** The deletes that every datacenter has acknowledged. */
+let applied: StatementRequest[];
+let logs: LoggedLine[];
+
+async function startProcess() {
+  let isAlive = true;
+  const untilAlive = () => (isAlive ? Promise.resolve() : new Promise(() => undefined));
+  const run = async (request: StatementRequest) => {
+    await untilAlive();
+    beforeStatement(request);
+    if (request.statement !== 'delete') return;
+    if (isCut) throw DOWN;
+    applied.push(request);
+  };
+  const module = await cassandraModule(new Settings(), logs)
+    .overrideProvider(CassandraService)
+    .useValue({ run, lastStatement: { sentAt: 0, durationMs: 0 } })
+    .overrideProvider(FailoverService)
+    .useValue({ fallbackDatacenter: () => undefined })
+    .overrideProvider(CassandraMetadataStore)
+    .useValue(table)
+    .compile();
+  const replay = module.get(JournalReplayService);
+  replay.onModuleInit();
+  const remove = (key: string, timestamp: RowDelete['timestamp'] = 7, name = TABLE) =>
+    module.get(DeletesService).deleteRow({ row: { table: name, key }, timestamp }, { deadline: Infinity });
+  return {
+    remove,
+    journal: module.get(DeleteJournal),
+    pending: module.get(PendingDeleteList),
+    removeMany: async (count: number, prefix = 'key') => {
+      for (let i = 0; i < count; i++) await remove(prefix + i);
+    },
+    kill: () => ((isAlive = false), replay.onApplicationShutdown()),
+    stop: () => module.get(PendingDeletesService).onApplicationShutdown(),
+  };
+}
+
+const appliedKeys = () => new Set(applied.map(({ row }) => row.key));
+const gauge = async (name: string) => (await register.getSingleMetric(name)!.get()).values[0]!.value;
+
+let first: Awaited<ReturnType<typeof startProcess>>;
+
+beforeEach(async () => {
+  jest.useFakeTimers({ doNotFake: ['nextTick', 'queueMicrotask', 'setImmediate'] });
+  [table, isCut, applied, logs, beforeStatement] = [new Table(), true, [], [], () => undefined];
+  first = await startProcess();
+});
+
+afterEach(() => {
+  jest.useRealTimers();
+  jest.restoreAllMocks();
+  expect(JSON.stringify([logs, table.reads])).not.toContain('secret');
+});
+
+/** Replaces the first process by a new one, and ends the outage. */
+async function recoverWithNewProcess(): Promise<void> {
+  first.kill();
+  await startProcess();
+  isCut = false;
+  await wait(15);
+}
+
+describe('a confirmed delete', () => {
+  it('outlives its process, with its timestamp, and leaves nothing behind', async () => {
+    expect([await first.remove('secret'), await first.remove('final', FINAL)]).toEqual([
+      'pending',
+      'pending',
+    ]);
+    expect(table.live().filter(({ key, name }) => `${key}${name}`.includes('secret'))).toEqual([]);
+    await recoverWithNewProcess();
+    const timestamps = Object.fromEntries(applied.map(({ row, timestamp }) => [row.key, timestamp]));
+    expect(timestamps).toEqual({ secret: 7, final: expect.closeTo((Date.now() + 5 * 3_600_000) * 1e3, -8) });
+    expect(table.live()).toEqual([]);
+  });
+
+  it('is in the metrics and the log of a new process', async () => {
+    await first.removeMany(3);
+    first.kill();
+    await wait(600);
+    logs = [];
+    await startProcess();
+    await wait(1);
+    expect(await gauge('kask_pending_deletes')).toBe(3);
+    expect(await gauge('kask_pending_deletes_oldest_seconds')).toBeCloseTo(601);
+    expect(logs).toMatchObject([{ level: 'warn', pending: 3, reason: DOWN.reason }]);
+    isCut = false;
+    await wait(5);
+    expect([await gauge('kask_pending_deletes'), await gauge('kask_pending_deletes_oldest_seconds')]).toEqual(
+      [0, 0],
+    );
+  });
+
+  it('is not reported as lost at shutdown', async () => {
+    await first.remove('secret');
+    await first.stop();
+    expect(logs.filter(({ level }) => level === 'error')).toEqual([]);
+  });
+
+  it.each([0, -3_600_000, 3_600_000])(
+    'is found if it joins a segment during its replay, after the clock has jumped by %i ms',
+    async (jumpMs) => {
+      await first.remove('early');
+      const remove = table.remove.bind(table);
+      jest.spyOn(table, 'remove').mockImplementationOnce(async (items) => {
+        isCut = true;
+        jest.setSystemTime(Date.now() + jumpMs);
+        await first.remove('late');
+        first.kill();
+        return remove(items);
+      });
+      isCut = false;
+      await wait(10);
+      expect(appliedKeys()).toEqual(new Set(['early']));
+      await recoverWithNewProcess();
+      expect(appliedKeys()).toEqual(new Set(['early', 'late']));
+    },
+  );
+
+  it.each([2, 4, 9, 20])(
+    'is found if its record takes %i s, while another process replays',
+    async (seconds) => {
+      await startProcess();
+      table.beforePut = ({ key }) => key !== 'deletes' && sleep(seconds * 1_000);
+      const result = first.remove('slow');
+      await wait(0);
+      first.kill();
+      isCut = false;
+      await wait(seconds + 15);
+      expect([await result, appliedKeys()]).toEqual(['pending', new Set(['slow'])]);
+    },
+  );
+
+  it('does not wait for deletes whose replicas stay down, and those are not lost', async () => {
+    await first.removeMany(300, 'down');
+    await first.removeMany(900, 'up');
+    beforeStatement = ({ row }) => {
+      if (row.key.startsWith('down')) throw DOWN;
+    };
+    await recoverWithNewProcess();
+    await wait(120);
+    expect([applied.length > 850, appliedKeys().size]).toEqual([true, applied.length]);
+    beforeStatement = () => undefined;
+    await wait(5);
+    expect([appliedKeys().size, table.live()]).toEqual([1_200, []]);
+  });
+
+  it.each([
+    ['is given up if its table has been dropped', 'kask.old', 'table old does not exist', 0],
+    ['stays if its table is still configured', TABLE, 'table values does not exist', 2],
+    ['stays if only another role may use its table', 'kask.old', undefined, 2],
+  ])('%s', async (_, name, message, items) => {
+    await first.remove('secret', 7, name);
+    const { invalid, unauthorized } = types.responseErrorCodes;
+    beforeStatement = () => {
+      throw toStorageError(new errors.ResponseError(message ? invalid : unauthorized, message ?? 'refused'));
+    };
+    await recoverWithNewProcess();
+    expect(table.live()).toHaveLength(items);
+  });
+
+  it('is replayed from the fixed example', async () => {
+    const file = path.join(REPOSITORY, 'test/stored-examples/metadata.json');
+    for (const { value, ...item } of JSON.parse(readFileSync(file, 'utf8')).journal)
+      await table.put({ ...item, value: Buffer.from(value) });
+    await recoverWithNewProcess();
+    expect(applied.toSorted((a, b) => a.timestamp! - b.timestamp!)).toMatchObject([
+      { row: { table: TABLE, key: 'enwiki:MWSession:plain' }, timestamp: 1_798_761_600_000_000 },
+      { row: { table: TABLE, key: 'enwiki:MWSession:final' } },
+    ]);
+  });
+});
+
+describe('a delete that cannot be recorded', () => {
+  it.each(['its record', 'the directory'])('fails, and is repeated from memory: %s', async (part) => {
+    table.beforePut = ({ key }) => (key === 'deletes') === (part === 'the directory') && Promise.reject(DOWN);
+    await expect(first.remove('secret')).rejects.toBe(DOWN);
+    isCut = false;
+    await wait(1);
+    expect(appliedKeys()).toEqual(new Set(['secret']));
+  });
+
+  it('is confirmed if there is no table, and reported as lost at shutdown', async () => {
+    table.beforePut = () => Promise.reject(new TableMissingError());
+    expect(await first.remove('secret')).toBe('pending');
+    await first.stop();
+    expect(logs.filter(({ level }) => level === 'error')).toMatchObject([{ pending: 1 }]);
+  });
+});
+
+describe('a large backlog', () => {
+  const COUNT = 12_000;
+  beforeEach(() => jest.replaceProperty(MAX_PENDING_DELETES, 'count', 1_000));
+
+  it('takes half of the memory, drops nothing, and is read in small parts', async () => {
+    await first.removeMany(COUNT);
+    await wait(1);
+    expect([first.pending.size, first.journal.size > COUNT / 5]).toEqual([500, true]);
+    expect(logs.filter(({ level }) => level === 'error')).toEqual([]);
+    await recoverWithNewProcess();
+    expect([applied.length, appliedKeys().size, table.live()]).toEqual([COUNT, COUNT, []]);
+    expect(Math.max(...[...table.lists.values()].map(({ size }) => size))).toBe(2_500);
+    expect(table.lists.get('deletes')!.size).toBe(5);
+  });
+
+  it('does not displace a delete that the datacenter in use has missed', async () => {
+    await first.removeMany(600);
+    beforeStatement = () => {
+      throw DOWN;
+    };
+    await expect(first.remove('secret')).rejects.toBe(DOWN);
+    expect(first.pending.has({ table: TABLE, key: 'secret' })).toBe(true);
+  });
+});
+
+it('does not count the earlier deletes of a segment that stays in use', async () => {
+  for (let i = 0; i < 300; i++) {
+    isCut = true;
+    await first.remove(`key${i}`);
+    isCut = false;
+    await wait(2);
+  }
+  expect([first.journal.size, first.journal.oldestSeconds < 10]).toEqual([1, true]);
+  expect(table.lists.get('deletes')!.size).toBe(1);
+});
+
+it.each([
+  ['a quiet day', undefined],
+  ['a site without the table', new TableMissingError()],
+])('costs %s one read in five seconds, and no log line', async (_, error) => {
+  isCut = false;
+  const list = jest.spyOn(table, 'list');
+  if (error) list.mockRejectedValue(error);
+  await wait(60);
+  expect([list.mock.calls.length, table.lists.size, logs]).toEqual([12, 0, []]);
+});
