@@ -52,6 +52,11 @@ it.each(PANELS)('the panel $title has a description, a unit, documented metrics 
     expect(anchors.map((anchor) => `docs/run/runbook.md#${anchor}`)).toContain(url);
 });
 
+it('does not add up the pending deletes, which every process counts', () => {
+  const { targets } = PANELS.find(({ title }) => title === 'Pending logouts')!;
+  expect(targets[0]!.expr).toContain('max by (datacenter) (kask_pending_deletes{');
+});
+
 // For other queries, Grafana shows the last value of the time range, however old it is.
 it.each(FIRST_ROW)('the panel $title asks for the present', ({ targets }) => {
   expect(targets).toMatchObject([{ instant: true }]);

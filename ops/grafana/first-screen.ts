@@ -213,11 +213,12 @@ export const FIRST_SCREEN: Record<string, Panel[]> = {
     }),
     graph('Pending logouts', {
       description:
-        'Logouts that not every datacenter has acknowledged. A process repeats them, but forgets them when it stops.',
+        'Logouts that not every datacenter has acknowledged. Kask records and repeats them. The number falls in steps.',
       unit: 'none',
       width: 6,
       softMax: 10,
-      series: { '{{datacenter}}': 'sum by (datacenter) (kask_pending_deletes)' },
+      // Every process counts the same records of the journal.
+      series: { '{{datacenter}}': 'max by (datacenter) (kask_pending_deletes)' },
       empty: 'Only with Cassandra',
       runbook: 'kaskdatacenterlost',
     }),

@@ -293,19 +293,20 @@ groups:
           description: 'A logout{{ with $labels.datacenter }} in {{ . }}{{ end }} has been pending for {{ $value | humanizeDuration }}.'
           runbook_url: docs/run/runbook.md#kasklogoutspending
           dashboard: *dashboard
+      # A ticket, because Kask applies a recorded delete without hints, and a repair can replace the hints for writes.
       - alert: KaskLogoutsAtRisk
         expr: max by (job, kubernetes_namespace) (kask_pending_deletes_oldest_seconds{job="kask"}) > 2 * 3600
-        labels: { severity: page }
+        labels: { severity: ticket }
         annotations:
           summary: A logout has been pending for two hours, and Cassandra keeps hints for three
-          description: 'A logout has been pending for {{ $value | humanizeDuration }}. Extend the hint window of Cassandra.'
+          description: 'A logout has been pending for {{ $value | humanizeDuration }}. Extend the hint window of Cassandra, or repair the other datacenter before clients return to it.'
           runbook_url: docs/run/runbook.md#kasklogoutsatrisk
           dashboard: *dashboard
       - alert: KaskLogoutsDropped
         expr: sum by (job, kubernetes_namespace) (increase(kask_pending_deletes_total{job="kask", event="dropped"}[15m])) > 0
         labels: { severity: page }
         annotations:
-          summary: Kask has dropped pending logouts, because there are too many
+          summary: Kask has dropped logouts that it could not record, because there are too many
           description: 'In 15 minutes, Kask has given up {{ $value | printf "%.0f" }} logouts that have not reached every datacenter.'
           runbook_url: docs/run/runbook.md#kasklogoutsdropped
           dashboard: *dashboard

@@ -130,7 +130,7 @@ function checkMetrics(metrics: string): CheckResult[] {
   const parseMetric = (name: string) => Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(metrics)?.[1]);
   const count = parseMetric('kask_pending_deletes');
   const oldestSeconds = Math.round(parseMetric('kask_pending_deletes_oldest_seconds'));
-  const found = `${count}, the oldest for ${oldestSeconds} s; the process forgets them if it stops`;
+  const found = `${count}, the oldest for ${oldestSeconds} s`;
   return [
     // A process of another version may have other states.
     FAILOVER[state as FailoverState] ?? warn('failover', state),

@@ -4,6 +4,7 @@ import { OPCODE } from '../../../test/harness/cassandra/frames.js';
 import { MisbehavingNode } from '../../../test/harness/cassandra/misbehaving-node.js';
 import { CassandraSettings } from '../../config/sections/cassandra-settings.js';
 import { Settings } from '../../config/settings.js';
+import type { ClusterState } from '../../modules/storage/cassandra/cassandra-admin.js';
 import { checkSessions } from './sessions.js';
 
 const code = types.responseErrorCodes;
@@ -17,7 +18,7 @@ beforeEach(async () => {
 afterEach(() => node.stop());
 
 /** Only the node in eqiad is up, unless a test starts the other one. */
-function check(local_dc = 'eqiad', changed: Partial<Settings> = {}) {
+function check(local_dc = 'eqiad', changed: Partial<Settings> = {}, metadata?: ClusterState['metadata']) {
   const settings = Object.assign(new Settings(), changed);
   const authentication = { username: 'demo-kask', password: 'unused' };
   Object.assign(settings.cassandra, { hosts: [node.address], port: node.port, local_dc, authentication });
@@ -26,7 +27,7 @@ function check(local_dc = 'eqiad', changed: Partial<Settings> = {}) {
     sessionDatacenters.map((datacenter, i) => [`${i}`, { address: '', datacenter, release: '', isUp: true }]),
   );
   const tables = [{ name: 'kask.values', cqlName: '"kask"."values"', isUsable: true }];
-  return checkSessions(settings, Promise.resolve({ nodes, sessionDatacenters, tables }));
+  return checkSessions(settings, Promise.resolve({ nodes, sessionDatacenters, tables, metadata }));
 }
 
 it.each([
@@ -68,6 +69,13 @@ it.each([true, false])(
     expect(checked.some((what) => what.includes('read at EACH_QUORUM'))).toBe(remote_fallback);
   },
 );
+
+it('reads the metadata table in all datacenters, also without the fallback', async () => {
+  const cassandra = Object.assign(new CassandraSettings(), { remote_fallback: false });
+  const metadata = { name: 'kask.kask_metadata', cqlName: '"kask"."kask_metadata"', isUsable: true };
+  const checked = (await check('eqiad', { cassandra }, metadata)).map(({ what }) => what);
+  expect(checked).toContain('read of metadata at EACH_QUORUM');
+});
 
 it('does not advise to turn off the fallback to a datacenter that is down', async () => {
   expect(await check()).toContainEqual({

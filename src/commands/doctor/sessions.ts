@@ -40,6 +40,7 @@ const METADATA_OPERATIONS: TrialOperation[] = [
   { what: 'read of metadata at LOCAL_QUORUM', statement: 'get', slowMs: 20 },
   { what: 'delete of metadata at LOCAL_QUORUM', statement: 'deleteLocally', slowMs: 100 },
 ];
+const METADATA_EVERYWHERE = { ...SECOND_READ, what: 'read of metadata at EACH_QUORUM' };
 
 type Table = NonNullable<ClusterState['tables']>[number];
 
@@ -81,6 +82,8 @@ export async function checkSessions(
       const fallbacks = await Promise.all(remotes.map(async (each) => tryFallback(await trialIn(each))));
       if (results.some(({ verdict }) => verdict === 'fail')) return [...results, ...fallbacks];
       if (remotes.length > 0 && remote_fallback) results.push(...(await tryOperation(SECOND_READ, local)));
+      if (remotes.length > 0 && metadata?.isUsable)
+        results.push(...(await tryMetadata({ ...local, tables: [metadata] }, [METADATA_EVERYWHERE])));
       const usable = remotes.filter((_, i) => remote_fallback && fallbacks[i]?.verdict === 'ok');
       const large = await Promise.all([
         tryLargeValue(await trialIn(localDatacenter), fail),
@@ -94,8 +97,8 @@ export async function checkSessions(
   }
 }
 
-async function tryMetadata(trial: Trial): Promise<CheckResult[]> {
-  const results = await Promise.all(METADATA_OPERATIONS.map((operation) => tryOperation(operation, trial)));
+async function tryMetadata(trial: Trial, operations = METADATA_OPERATIONS): Promise<CheckResult[]> {
+  const results = await Promise.all(operations.map((operation) => tryOperation(operation, trial)));
   return results.flat().map(asMetadataWarning);
 }
 

@@ -220,7 +220,7 @@ describe('doctor and a process with two datacenters', () => {
   it('warns of pending deletes, and of replication that fails', async () => {
     refuse(eachQuorum);
     await kask.http.delete(kask.path('key')).set('Kask-Final', 'true').expect(202);
-    await untilReports(/^warn pending deletes: 1, the oldest for \d+ s/);
+    await untilReports(/^warn pending deletes: 1, the oldest for \d+ s$/);
     await untilReports(/^warn failover: isolated: /);
     expect(await kask.waitForLog(({ state }) => state === 'isolated')).toMatchObject({
       reason: expect.stringMatching(/^writes at EACH_QUORUM fail: .*2 required but only 1 alive/) as string,

@@ -60,6 +60,8 @@ export class GoServiceSite {
       path.join(operator.directory, 'go-chart'),
     );
     operator.write('bin/docker', DOCKER);
+    // doctor.e2e-spec.ts executes the guide's statements.
+    operator.write('bin/cqlsh', '#!/bin/sh\ncat\n');
     operator.write('pushed', '');
     operator.write('installed.yaml', stringify(this.values()));
     this.cluster.kubelet.startOnly(operator.namespace, (pod) => this.canStart(pod));

@@ -17,6 +17,7 @@ import {
   type Certificates,
   createCertificates,
 } from '../../harness/http/certificates.js';
+import { fencesOfPage } from '../../harness/guides/manual-blocks.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { untilReady } from '../../harness/service/readiness.js';
 import { patiently } from '../../harness/poll.js';
@@ -270,6 +271,19 @@ describe('kask doctor and a cluster with passwords, TLS and guardrails', () => {
         grant('SELECT'),
         grant('MODIFY'),
       ]);
+    });
+
+    it('finds nothing missing after the statements in replace-the-go-service.md', async () => {
+      await cluster.execute(`DROP TABLE IF EXISTS ${keyspace}.kask_metadata`);
+      const { text } = fencesOfPage('replace-the-go-service.md').find((each) => each.text.includes('cqlsh'))!;
+      const [, command = '', grants = ''] = /\.\/kask (.+) \| cqlsh.*\n.* -e '(.+)'/.exec(text) ?? [];
+      const print = KaskProcess.spawn(settings({ keyspace }), { args: command.split(' ') });
+      expect(await print.exited).toBe(0);
+      const cql = print.stdout.replaceAll(/^ *--.*/gm, '') + grants.replaceAll('sessions.', `${keyspace}.`);
+      for (const statement of cql.split(';')) await cluster.execute(statement);
+      await patiently(async () =>
+        expect((await run('doctor')).lines).toEqual([expect.stringMatching(/^ok +table /)]),
+      );
     });
   });
 

@@ -253,7 +253,10 @@ const CHECKS: Record<string, (script: string) => Promise<void>> = {
 
   'exec deployment': async (script) => {
     const [pod] = namesOf(await goSite.operator.pods('release=canary'));
-    expect(await kubeletRequests(script, goSite.operator)).toEqual([`exec ${pod}/kask-canary ./kask doctor`]);
+    const command = script.includes('cqlsh') ? 'schema print' : 'doctor';
+    expect(await kubeletRequests(script, goSite.operator)).toEqual([
+      `exec ${pod}/kask-canary ./kask ${command}`,
+    ]);
   },
 
   'set selector, apply': async (script) => {

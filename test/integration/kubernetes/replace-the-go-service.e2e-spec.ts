@@ -24,6 +24,7 @@ const BLOCKS = [
   'newValues',
   'startCanary',
   'doctor',
+  'addMetadataTable',
   'routeToCanary',
   'widenSelector',
   'upgrade',
@@ -136,7 +137,8 @@ describe('"Replace the Go service" with Helm 3 and 4, with and without the sidec
   it('step 2 is allowed, and finds the pod of the canary', () =>
     follow('2.', async ({ operator }) => {
       // The kubelet runs no command, and answers with the path of the request.
-      expect((await operator.attempt(page.doctor)).output).toMatch(/\/exec\/[^/]+\/kask-canary-/);
+      for (const script of [page.doctor, page.addMetadataTable])
+        expect((await operator.attempt(script)).output).toMatch(/\/exec\/[^/]+\/kask-canary-/);
     }));
 
   it('step 3 sends requests to the canary', () =>

@@ -21,7 +21,7 @@ type Server = (typeof SERVERS)[number];
 const EQIAD_LOSES = 'page KaskDatacenterLost eqiad codfw';
 const CODFW_LOSES = 'page KaskDatacenterLost codfw codfw';
 const CODFW_CUT_OFF = 'page KaskDatacenterLost codfw eqiad';
-const AT_RISK = 'page KaskLogoutsAtRisk';
+const AT_RISK = 'ticket KaskLogoutsAtRisk';
 const LOST = [EQIAD_LOSES, AT_RISK];
 /**
  * A Prometheus of one datacenter cannot know that its clients are served elsewhere. The guide names the

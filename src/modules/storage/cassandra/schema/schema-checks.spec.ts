@@ -140,7 +140,7 @@ it.each<[string, ...Parameters<typeof faults>]>([
     withoutTable(DEFAULT_TABLE),
   ],
   [
-    `warn table ${METADATA_TABLE}: missing; .+ no locks, .+ PHP handler .+ -> run kask schema apply .+ grant SELECT and MODIFY`,
+    `warn table ${METADATA_TABLE}: missing; .+ no locks, .+ PHP handler .+ sessions of a user, .+ pending logouts at a restart -> run kask schema apply .+ grant SELECT and MODIFY`,
     withoutTable(METADATA_TABLE),
   ],
   [

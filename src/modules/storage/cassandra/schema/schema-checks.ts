@@ -50,7 +50,8 @@ export function asMetadataWarning(result: CheckResult): CheckResult {
   if (result.verdict !== 'fail') return result;
   return warn(
     result.what,
-    `${result.found}; without this table Kask has no locks, which the PHP handler needs by default`,
+    `${result.found}; without this table Kask has no locks, which the PHP handler needs by default, cannot list or end ` +
+      'the sessions of a user, and forgets pending logouts at a restart',
     result.fix,
   );
 }
