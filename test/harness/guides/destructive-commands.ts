@@ -7,6 +7,7 @@ const DESTRUCTIVE = new RegExp(
     /\bnodetool (?:removenode|assassinate|decommission|clearsnapshot|cleanup|truncatehints)\b/,
     /\breplace_address\w*=/,
     /\bnamespace empty\b/,
+    /\bkask logout\b/,
     /\bhelm (?:uninstall|delete)\b/,
     /\bkubectl (?:--\S+ \S+ )*delete\b/,
     /\bcompose down (?:--volumes|-v)\b/,

@@ -46,7 +46,7 @@ const VERSION_WARNING = 'cqlsh was built against';
 
 /** The shell variables that the manual tells the operator to set. */
 const VARIABLES =
-  'lost=codfw new=codfw namespace=other keyspace=sessions old_role=kask unused_role=cassandra';
+  'lost=codfw new=codfw namespace=other keyspace=sessions old_role=kask unused_role=cassandra user=alice';
 
 export type Datacenter = 'eqiad' | 'codfw';
 

@@ -12,7 +12,7 @@ const MINUTES = 10;
 
 const guide = readFileSync(path.join(REPOSITORY, 'docs/run/replace-the-go-service.md'), 'utf8');
 const comparisons = [
-  ...guide.matchAll(/\*\*(\w+)\*\*, as .*?more than ([\d.]+) above.*?```promql(.*?)```/gs),
+  ...guide.matchAll(/\*\*(\w+)\*\*, as .*?a margin of (\d\.\d+).*?```promql(.*?)```/gs),
 ].map(([, name = '', limit, expression = '']) => ({
   name,
   limit: Number(limit),
