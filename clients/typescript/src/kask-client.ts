@@ -3,11 +3,11 @@ import { Connections } from './connections.js';
 import { KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
 import { FailedLogouts } from './failed-logouts.js';
 import { KeyQueue } from './key-queue.js';
-import { checkResponse, type KaskRequest, type KaskResponse } from './responses.js';
+import { checkResponse, jsonOf, type KaskRequest, type KaskResponse, type Owner } from './responses.js';
 import type { ClientTls } from './tls-options.js';
 
 export { KaskError, KaskProtocolError, KaskRefused, KaskUnavailable } from './errors.js';
-export type { ClientTls };
+export type { ClientTls, Owner };
 
 export interface KaskClientOptions {
   /** Origin and `base_uri` of the service, such as `https://sessionstore.example:8080/sessions/v1/`. */
@@ -34,6 +34,8 @@ export interface CallOptions {
 export interface WriteOptions extends CallOptions {
   /** TTL in seconds. Defaults to `default_ttl` of the service, which shortens it to its `max_ttl`. */
   ttl?: number;
+  /** Name it in every write and renewal, or the session can outlast its entry in `keysOf`. */
+  owner?: Owner;
 }
 
 export interface SetOptions extends WriteOptions {
@@ -63,6 +65,8 @@ export interface DeleteOptions extends CallOptions {
 /** Statuses after which a retry may succeed. */
 const TEMPORARY = [408, 502, 503, 504];
 const FIRST_PAUSE_MS = 100;
+/** In an outage, Kask needs longer for all sessions of an owner than for one. */
+const OWNER_TIMEOUT_MS = 30_000;
 const MAX_KEY_BYTES = 1024;
 const KEY_CLOSED =
   'The session is not stored, because a final logout has closed its key for hours. Use a new id for each ' +
@@ -110,8 +114,8 @@ export class KaskClient {
 
   /** Stores bytes, or text in UTF-8. Without `verify`, succeeds without effect if the key is closed. */
   async set(key: string, value: Uint8Array | string, options: SetOptions = {}): Promise<WriteResult> {
-    const { ttl, verify } = options;
-    const response = await this.#call(key, { method: 'PUT', body: value, ttl, verify }, options);
+    const { ttl, verify, owner } = options;
+    const response = await this.#call(key, { method: 'PUT', body: value, ttl, verify, owner }, options);
     return { ttl: response && ttlOf(response) };
   }
 
@@ -126,8 +130,20 @@ export class KaskClient {
 
   /** Renews the TTL. Resolves with undefined for an absent session. */
   async touch(key: string, options: WriteOptions = {}): Promise<WriteResult | undefined> {
-    const response = await this.#call(key, { method: 'PATCH', ttl: options.ttl }, options);
+    const owner = options.owner?.name ? options.owner : undefined;
+    const response = await this.#call(key, { method: 'PATCH', ttl: options.ttl, owner }, options);
     return response && { ttl: ttlOf(response) };
+  }
+
+  /** Returns the keys of an owner's live sessions in the datacenter of the service. */
+  async keysOf(owner: Owner, options: CallOptions = {}): Promise<string[]> {
+    const { sessions } = await this.#callForOwner('list', { owner }, options);
+    return sessions.map(({ key }) => key);
+  }
+
+  /** Deletes an owner's sessions, and returns their number. Rejects unless all datacenters confirm it. */
+  async deleteKeysOf(owner: Owner, options: CallOptions & { except?: string[] } = {}): Promise<number> {
+    return (await this.#callForOwner('end', { owner, except: options.except ?? [] }, options)).ended;
   }
 
   /**
@@ -177,6 +193,20 @@ export class KaskClient {
       if (mayRepeat) this.#failedLogouts.add(request.path);
       throw error;
     });
+  }
+
+  async #callForOwner(
+    action: 'list' | 'end',
+    parts: { owner: Owner; except?: string[] },
+    options: CallOptions,
+  ) {
+    const path = `${this.#basePath}${encodeURIComponent(parts.owner.prefix ?? '')}*/${action}`;
+    const timeoutMs = options.timeoutMs ?? Math.max(this.#timeoutMs, OWNER_TIMEOUT_MS);
+    const endsAt = performance.now() + wholeNumber('timeoutMs', timeoutMs, 0);
+    const result = jsonOf(await this.#sendWithRetries({ ...parts, method: 'POST', path }, endsAt));
+    if ('sessions' in result || 'ended' in result)
+      return result as { sessions: { key: string }[]; ended: number };
+    throw new KaskProtocolError('The response to POST is not from Kask');
   }
 
   /** Reads a key after a write. If the read fails, the outcome of the write is unknown. */

@@ -1,7 +1,9 @@
+import { hash } from 'node:crypto';
 import { callbackify } from 'node:util';
 import { type Session, type SessionData, Store } from 'express-session';
 import { type KaskClient, KaskRefused, KaskUnavailable } from './kask-client.js';
 import { discardAppSession, identify, isLogoutRecord } from './openid-connect.js';
+import { SessionKeys } from './session-keys.js';
 import { type Secrets, Signer } from './signer.js';
 
 export { UNSIGNED } from './signer.js';
@@ -24,15 +26,23 @@ export interface KaskStoreOptions {
    * return an id again, but a slow request can undo a logout.
    */
   final?: boolean;
+  /** Returns the user of a session, for `sessionsOf`. Undefined, null and '' mean none. */
+  user?: (session: SessionData) => User | null | undefined;
+  /**
+   * Old keys contain the session id instead of its hash. With `read`, the default, a session keeps its old
+   * key. `write` also gives one to new sessions, for a rolling upgrade. `ignore` never sends an id.
+   */
+  oldKeys?: 'write' | 'read' | 'ignore';
   /** An option of connect-redis. `true` throws, because this store always renews a session. */
   disableTouch?: false;
 }
 
-export interface Serializer {
-  stringify(session: SessionData): string;
-  parse(text: string): SessionData;
-}
-
+export type Serializer = { stringify(session: SessionData): string; parse(text: string): SessionData };
+/** A result of `sessionsOf`. The handle is for `destroyListedSession`, and reveals no id. */
+export type ListedSession = { handle: string; session: SessionData; isCurrent: boolean };
+type User = string | number;
+/** `request.sessionID`, or `request.appSession` with express-openid-connect. */
+type Current = string | object;
 type Done = (error?: unknown) => void;
 type Found = (error: unknown, session?: SessionData | null) => void;
 
@@ -44,6 +54,7 @@ type Found = (error: unknown, session?: SessionData | null) => void;
 const RENEWAL_MARGIN_SECONDS = 3;
 /** Kask shortens this TTL to its `max_ttl`. */
 const LONGEST_TTL_SECONDS = 20 * 365 * 86_400;
+const PARALLEL_READS = 32;
 
 /**
  * Stores sessions of express-session in Kask. Errors are passed to the callback, and express-session then
@@ -58,10 +69,8 @@ export class KaskStore extends Store {
   // Private fields: applications may log a request together with its store.
   readonly #client: KaskClient;
   readonly #signer: Signer;
-  readonly #prefix: string;
-  readonly #serializer: Serializer;
-  readonly #ttl?: number;
-  readonly #final: boolean;
+  readonly #keys: SessionKeys;
+  readonly #options: KaskStoreOptions & { prefix: string; final: boolean; serializer: Serializer };
   /** The expiry of each result of `get`, unless its TTL ends earlier. */
   readonly #storedUntil = new WeakMap<SessionData, number>();
   /**
@@ -73,7 +82,7 @@ export class KaskStore extends Store {
 
   constructor(options: KaskStoreOptions) {
     super();
-    const { client, secret, prefix = 'sess:', ttl, serializer = JSON, final = true } = options;
+    const { prefix = 'sess:', ttl, serializer = JSON, final = true } = options;
     if (options.disableTouch)
       throw new TypeError('The option disableTouch is not supported: each request renews its session');
     // The text 'false' would count as true.
@@ -82,12 +91,10 @@ export class KaskStore extends Store {
       throw new TypeError(
         'The option ttl must be a whole number of seconds, at least 1, not text. For default_ttl, omit it',
       );
-    this.#client = client;
-    this.#signer = new Signer(secret);
-    this.#prefix = prefix;
-    this.#ttl = ttl;
-    this.#serializer = serializer;
-    this.#final = final;
+    this.#client = options.client;
+    this.#signer = new Signer(options.secret);
+    this.#keys = new SessionKeys(prefix, options.oldKeys);
+    this.#options = { ...options, prefix, serializer, final };
   }
 
   /* eslint-disable @typescript-eslint/no-misused-promises -- a caller may discard these promises */
@@ -127,15 +134,37 @@ export class KaskStore extends Store {
   override destroy(sid: string): Promise<void>;
   override destroy(sid: string, done?: Done): void;
   override destroy(sid: string, done?: Done): Promise<void> | void {
-    return deliver(this.#delete(sid, this.#final && !isLogoutRecord(sid)), done);
+    return deliver(this.#destroy(sid), done);
   }
 
   /* eslint-enable @typescript-eslint/no-misused-promises */
+
+  /** Returns the live sessions of a user. Like the next two methods, it needs the option `user`. */
+  async sessionsOf(user: User, { current }: { current?: Current } = {}): Promise<ListedSession[]> {
+    const [sessions, own] = [await this.#list(user), this.#keysOf(current)];
+    return sessions.map(({ key, handle, session }) => ({ handle, session, isCurrent: own.includes(key) }));
+  }
+
+  /** Ends the sessions of a user, and returns their number. Rejects if one may be left in any datacenter. */
+  async destroySessionsOf(user: User, { except }: { except?: Current } = {}): Promise<number> {
+    const [owner, keys] = [this.#asOwner(user), this.#keysOf(except)];
+    // The absence of the hashed key would not show that the session is old: it may not be saved yet.
+    if (keys[1] && !(await this.#client.keysOf(owner).catch(() => undefined))?.includes(keys[1])) keys.pop();
+    return this.#client.deleteKeysOf(owner, { except: keys });
+  }
+
+  /** Ends one result of `sessionsOf`. Returns false if the user has no session with this handle. */
+  async destroyListedSession(user: User, handle: string): Promise<boolean> {
+    const listed = (await this.#list(user)).find((each) => each.handle === handle);
+    if (listed) await this.#client.delete(listed.key, { final: this.#options.final });
+    return listed !== undefined;
+  }
 
   /** express-session copies each result of `get` into the object that it later passes to `set`. */
   override createSession(...[request, data]: Parameters<Store['createSession']>): Session & SessionData {
     const session = super.createSession(request, data);
     this.#stored.set(...identify(session.id, session));
+    if (this.#keys.find(session.id)) this.#keys.assign(session.id, session);
     return session;
   }
 
@@ -149,10 +178,12 @@ export class KaskStore extends Store {
   override regenerate(request: Express.Request, done: Done): void {
     if (typeof done !== 'function') throw new TypeError('regenerate needs a callback');
     const oldId = request.sessionID;
+    // If the request has created its session, that has no old key to look for.
+    this.#keys.assign(oldId, request.session);
     this.destroy(oldId, (error) => {
       request.sessionStore.generate(request);
       // The save of the new session would fail too, but possibly after the response.
-      if (this.#final && request.sessionID === oldId)
+      if (this.#options.final && request.sessionID === oldId)
         error ??= new Error('genid returned the id of a destroyed session; set final: false in KaskStore');
       if (error) Object.assign(request, { sessionID: undefined });
       done(error);
@@ -160,13 +191,25 @@ export class KaskStore extends Store {
   }
 
   async #read(sid: string): Promise<SessionData | null> {
-    const key = this.#prefix + sid;
+    for (const key of this.#keys.of(sid)) {
+      const session = await this.#load(key);
+      if (session === undefined) continue;
+      if (session) this.#stored.set(...identify(sid, session));
+      const place = Object.assign(this.#keys.assign(sid, session ?? {}), { key });
+      // An error of the option `user` fails only writes, or express-openid-connect would log the user out.
+      place.hasOwner = await Promise.try(() => !!session && !!this.#userOf(session, sid)).catch(() => true);
+      return session;
+    }
+    return null;
+  }
+
+  /** Resolves with undefined if the key is absent, and with null if its value is invalid or has expired. */
+  async #load(key: string): Promise<SessionData | null | undefined> {
     const askedAt = Date.now();
     const stored = await this.#client.get(key);
     const value = stored && this.#signer.verify(key, stored.value);
-    if (!value) return null;
+    if (!value) return stored && null;
     const session = this.#parse(new TextDecoder().decode(value));
-    this.#stored.set(...identify(sid, session));
     const writtenExpiry = expiryOf(session);
     if (writtenExpiry === undefined) return session;
     const ttlEnd = askedAt + stored.ttl * 1000;
@@ -181,27 +224,41 @@ export class KaskStore extends Store {
 
   #parse(text: string): SessionData {
     try {
-      return this.#serializer.parse(text);
+      return this.#options.serializer.parse(text);
     } catch {
       // The message of a JSON parser contains the beginning of the text.
       throw new Error('The serializer cannot parse a stored session');
     }
   }
 
+  /** The value decides, because a slow renewal can return a session to the list of its former user. */
+  async #list(user: User) {
+    const keys = (await this.#client.keysOf(this.#asOwner(user))).sort();
+    const load = async (key: string) => {
+      const session = await this.#load(key);
+      return session && this.#userOf(session) === nameOf(user)
+        ? [{ key, handle: hash('sha256', key), session }]
+        : [];
+    };
+    const found = [];
+    while (keys.length > 0) found.push(...(await Promise.all(keys.splice(0, PARALLEL_READS).map(load))));
+    return found.flat();
+  }
+
   async #write(sid: string, session: SessionData): Promise<void> {
-    const key = this.#prefix + sid;
     const wanted = this.#ttlOf(session);
-    if (wanted === 0 && !isLogoutRecord(sid)) return this.#delete(sid);
+    if (wanted === 0 && !isLogoutRecord(sid)) return this.#destroy(sid, session);
     // With `absoluteDuration: false`, express-openid-connect gives the record of a logout no lifetime.
     const ttl = wanted === 0 ? LONGEST_TTL_SECONDS : wanted;
-    const value = this.#signer.sign(key, this.#serializer.stringify(session));
+    const [place, name] = [this.#keys.assign(sid, session), this.#userOf(session, sid)];
+    const owner = (place.hasOwner ||= name !== '') ? this.#owner(name) : undefined;
+    const value = this.#signer.sign(place.key, this.#options.serializer.stringify(session));
     const [object, identity] = identify(sid, session);
+    const verify = this.#stored.get(object) !== identity;
     try {
-      const granted = await this.#client.set(key, value, {
-        ttl,
-        verify: this.#stored.get(object) !== identity,
-      });
+      const granted = await this.#client.set(place.key, value, { ttl, verify, owner });
       this.#stored.set(object, identity);
+      place.hasOwner = place.hasSentOwner = name !== '';
       this.#warnIfShortened(wanted, granted.ttl);
     } catch (error) {
       if (error instanceof KaskRefused && error.problem === 'key_closed') discardAppSession(session);
@@ -209,24 +266,64 @@ export class KaskStore extends Store {
     }
   }
 
-  async #delete(sid: string, final = false): Promise<void> {
-    await this.#client.delete(this.#prefix + sid, { final });
+  /** @param expired a session whose cookie has expired, which leaves its key open */
+  async #destroy(sid: string, expired?: SessionData): Promise<void> {
+    const final = this.#options.final && !expired && !isLogoutRecord(sid);
+    const remove = (key: string) => this.#client.delete(key, { final });
+    const [[hashed, old], known] = [this.#keys.of(sid), this.#keys.find(sid, expired)?.key];
+    // A process that has not read an old session would write it under the hashed key.
+    if (old && known === old) return void (await Promise.all([old, hashed].map(remove)));
+    // If `genid` returns an id again, a new session can hide an old one.
+    let mayBeOld = !this.#options.final;
+    try {
+      if (old && !known) mayBeOld ||= !(await this.#client.get(hashed));
+    } finally {
+      await remove(hashed);
+    }
+    if (old && mayBeOld) await remove(old);
   }
 
   async #renew(sid: string, session: SessionData, { ignoresTemporaryErrors = false }): Promise<void> {
     const wanted = this.#ttlOf(session);
-    if (wanted === 0) return this.#delete(sid);
-    const expiry = expiryOf(session);
+    if (wanted === 0) return this.#destroy(sid, session);
+    const [expiry, place] = [expiryOf(session), this.#keys.find(sid, session)];
+    const owner = this.#owner(this.#userOf(session, sid));
     // A caller that repeats `get` and `touch` with an unchanged cookie would round its expiry up each time.
-    if (expiry !== undefined && expiry === this.#storedUntil.get(session)) return;
-    const margin = expiry === undefined ? 0 : RENEWAL_MARGIN_SECONDS;
+    const isUnchanged = expiry !== undefined && expiry === this.#storedUntil.get(session);
+    if (isUnchanged && (!owner.name || place?.hasSentOwner)) return;
+    const ttl = wanted && wanted + (expiry === undefined ? 0 : RENEWAL_MARGIN_SECONDS);
     try {
-      const granted = await this.#client.touch(this.#prefix + sid, { ttl: wanted && wanted + margin });
+      let granted;
+      for (const key of place ? [place.key] : this.#keys.of(sid))
+        granted ??= await this.#client.touch(key, { ttl, owner });
+      if (place) place.hasSentOwner = owner.name !== '';
       this.#warnIfShortened(wanted, granted?.ttl);
     } catch (error) {
       const isOverBudget = error instanceof KaskRefused && error.problem === 'over_budget';
       if (!ignoresTemporaryErrors || !(error instanceof KaskUnavailable || isOverBudget)) throw error;
     }
+  }
+
+  /** Returns the key of a session, or its possible keys if this process has not used it. */
+  #keysOf(current: Current = {}): string[] {
+    const isId = typeof current === 'string';
+    const place = isId ? this.#keys.find(current) : this.#keys.find(undefined, current ?? {});
+    return place ? [place.key] : isId ? this.#keys.of(current) : [];
+  }
+
+  #userOf(session: SessionData, sid = ''): string {
+    return isLogoutRecord(sid) ? '' : nameOf(this.#options.user?.(session));
+  }
+
+  #owner(name: string) {
+    return { name, prefix: this.#options.prefix, final: this.#options.final };
+  }
+
+  #asOwner(user: User) {
+    if (!this.#options.user)
+      throw new TypeError('KaskStore needs the option user to find the sessions of a user');
+    if (nameOf(user) === '') throw new TypeError('The user is missing or empty');
+    return this.#owner(nameOf(user));
   }
 
   #warnIfShortened(wanted = 0, granted = Infinity): void {
@@ -242,7 +339,7 @@ export class KaskStore extends Store {
   /** Seconds until the cookie expires, rounded up. */
   #ttlOf(session: SessionData): number | undefined {
     const expiry = expiryOf(session);
-    return expiry === undefined ? this.#ttl : Math.max(0, Math.ceil((expiry - Date.now()) / 1000));
+    return expiry === undefined ? this.#options.ttl : Math.max(0, Math.ceil((expiry - Date.now()) / 1000));
   }
 }
 
@@ -263,6 +360,15 @@ function deliver<Result>(
       }),
     );
   return done ? callbackify(() => call)(done) : call;
+}
+
+/** Returns a user as text, which is empty for none. */
+function nameOf(user: unknown): string {
+  const name = Number.isFinite(user) ? String(user) : (user ?? '');
+  if (typeof name === 'string' && name.isWellFormed()) return name;
+  throw new TypeError(
+    `A user must be a well-formed string or a finite number, but is of type ${typeof user}`,
+  );
 }
 
 /** Returns the expiry of the cookie in milliseconds since 1970, if it has one. */

@@ -88,7 +88,7 @@ export class KeyQueue {
    */
   #seriesFrom(first: Entry): Entry[] {
     const writes: Entry[] = [];
-    let [length, isUniform, hasOneMethod, mustVerify] = [0, true, true, false];
+    let [length, isUniform, hasOneMethod, mustVerify, mustName] = [0, true, true, false, false];
     for (const call of this.#waiting) {
       isUniform &&= call.method === 'GET' ? !changesValue(first) : hasSameForm(call, first);
       if (call.method === 'GET') continue;
@@ -96,7 +96,9 @@ export class KeyQueue {
       writes.push(call);
       hasOneMethod &&= call.method === first.method;
       mustVerify ||= Boolean(call.verify);
-      if ((hasOneMethod || call.method === 'PUT') && (call.verify || !mustVerify)) length = writes.length;
+      mustName ||= Boolean(call.owner);
+      const losesNothing = (call.verify || !mustVerify) && (call.owner || !mustName);
+      if ((hasOneMethod || call.method === 'PUT') && losesNothing) length = writes.length;
     }
     return writes.slice(0, length);
   }
@@ -138,5 +140,7 @@ const hasChange = (calls: Set<Call>): boolean => calls.values().some(changesValu
 
 /** Of two writes of the same form, the later one leaves no trace of the earlier one, and has its result. */
 function hasSameForm(a: Call, b: Call): boolean {
-  return a.method === b.method && a.ttl === b.ttl && !a.verify === !b.verify;
+  return (
+    a.method === b.method && a.ttl === b.ttl && !a.verify === !b.verify && a.owner?.name === b.owner?.name
+  );
 }

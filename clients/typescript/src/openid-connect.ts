@@ -1,11 +1,7 @@
 // How express-openid-connect 3 uses a store of express-session.
 
-/** The value that the library stores. It creates a new one for each write. */
-interface Envelope {
-  header: { uat: number };
-  /** `request.appSession`. */
-  data: Record<string, unknown>;
-}
+/** The value that the library stores, a new one for each write. `data` is `request.appSession`. */
+type Envelope = { header: { uat: number }; data: Record<string, unknown> };
 
 /**
  * Returns whether an id is `ISSUER|SUB` or `ISSUER|SID`, where the issuer is a URL. The library destroys

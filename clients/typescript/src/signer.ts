@@ -22,9 +22,7 @@ export class Signer {
   constructor(secrets: Secrets) {
     this.#secrets = [secrets].flat();
     const signing = this.#secrets.filter((secret) => secret !== UNSIGNED);
-    const isUsable =
-      signing.length > 0 && signing.every((secret) => typeof secret === 'string' && secret !== '');
-    if (!isUsable)
+    if (signing.length === 0 || signing.some((secret) => typeof secret !== 'string' || secret === ''))
       throw new TypeError('The secret that signs sessions is missing or empty, or is not a string');
   }
 
@@ -36,20 +34,12 @@ export class Signer {
 
   /** Returns the value without its signature, or undefined if no secret matches. */
   verify(key: string, stored: Uint8Array): Uint8Array | undefined {
-    const secret = this.#secrets.find((each) => isSignedWith(each, key, stored));
-    if (secret === undefined) return undefined;
-    return secret === UNSIGNED ? stored : stored.subarray(HEADER_BYTES);
+    const [header, value] = [Buffer.from(stored.subarray(0, HEADER_BYTES)), stored.subarray(HEADER_BYTES)];
+    if (this.#secrets.includes(UNSIGNED) && !header.toString('latin1').startsWith(SCHEME)) return stored;
+    const signs = (each: Secret) => each !== UNSIGNED && timingSafeEqual(header, headerOf(key, value, each));
+    // timingSafeEqual throws for different lengths.
+    return header.length === HEADER_BYTES && this.#secrets.some(signs) ? value : undefined;
   }
-}
-
-function isSignedWith(secret: Secret, key: string, stored: Uint8Array): boolean {
-  const header = stored.subarray(0, HEADER_BYTES);
-  if (secret === UNSIGNED) return !Buffer.from(header).toString('latin1').startsWith(SCHEME);
-  // timingSafeEqual throws for different lengths.
-  return (
-    header.length === HEADER_BYTES &&
-    timingSafeEqual(header, headerOf(key, stored.subarray(HEADER_BYTES), secret))
-  );
 }
 
 function headerOf(key: string, value: Uint8Array, secret: string): Buffer {

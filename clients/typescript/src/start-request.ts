@@ -3,9 +3,7 @@ import { isUint8Array } from 'node:util/types';
 import type { KaskRequest } from './responses.js';
 
 /** A method of Node.js that gets the finished request line. Nothing fails if a release lacks it. */
-interface HeaderHook {
-  _storeHeader(...parts: unknown[]): unknown;
-}
+type StoreHeader = (...parts: unknown[]) => unknown;
 
 /**
  * Sends a request on the agent in `options`, and hides its session key from the rest of the process. Throws
@@ -14,7 +12,7 @@ interface HeaderHook {
  * @param options their `path` is the base path, which error trackers and tracing see instead of the real one
  */
 export function startRequest(options: RequestOptions, call: KaskRequest): ClientRequest {
-  const { method, path, body, ttl, final } = call;
+  const { method, path, body, ttl, final, owner, except } = call;
   // `end` would throw too, but only after the request has taken a connection.
   if (body && typeof body !== 'string' && !isUint8Array(body))
     throw Object.assign(new TypeError('The value must be a string or a Uint8Array'), {
@@ -23,7 +21,10 @@ export function startRequest(options: RequestOptions, call: KaskRequest): Client
   const headers: Record<string, string> = {};
   if (method === 'PUT') headers['content-type'] = 'application/octet-stream';
   if (ttl !== undefined) headers['kask-ttl'] = String(ttl);
-  if (final) headers['kask-final'] = 'true';
+  if (final || owner?.final) headers['kask-final'] = 'true';
+  if (owner) headers['kask-owner'] = encodeURIComponent(owner.name);
+  if (owner?.prefix) headers['kask-prefix'] = encodeURIComponent(owner.prefix);
+  if (except?.length) headers['kask-except'] = except.map(encodeURIComponent).join();
   // Not `http.request`: packages such as global-agent replace that function, and send through a proxy.
   const request = new ClientRequest({ ...options, method, headers });
   // An error after the start of the response also ends the response.
@@ -32,14 +33,12 @@ export function startRequest(options: RequestOptions, call: KaskRequest): Client
   // Error trackers record the `path` of each request, so it has the key only until `end` has read it. Sentry
   // gets the request from node:diagnostics_channel, or by wrapping `_storeHeader`.
   const basePath = request.path;
-  const hook: HeaderHook = {
-    _storeHeader(...parts) {
-      request.path = basePath;
-      return (ClientRequest.prototype as unknown as HeaderHook)._storeHeader.apply(request, parts);
-    },
+  const _storeHeader: StoreHeader = (...parts) => {
+    request.path = basePath;
+    return (Reflect.get(ClientRequest.prototype, '_storeHeader') as StoreHeader).apply(request, parts);
   };
   try {
-    return Object.assign(request, { path }, hook).end(body);
+    return Object.assign(request, { path, _storeHeader }).end(body);
   } finally {
     request.path = basePath;
   }

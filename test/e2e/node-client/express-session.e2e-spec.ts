@@ -9,6 +9,7 @@ import { KaskClient, KaskUnavailable } from '../../../clients/typescript/src/kas
 import { KaskStore, UNSIGNED } from '../../../clients/typescript/src/kask-store.js';
 import { Application } from '../../harness/service/application.js';
 import { stopClock } from '../../harness/clients/clock.js';
+import { nodeSessionKey } from '../../harness/clients/node-session-key.js';
 import { CookieJar } from '../../harness/http/cookie-jar.js';
 import { SessionProxy } from '../../harness/http/session-proxy.js';
 import { eventually } from '../../harness/poll.js';
@@ -63,7 +64,7 @@ describe('KaskStore', () => {
     store = promised(new KaskStore({ client, secret: SECRET }));
     // `destroy` closes the key, so each test needs its own.
     sid = `a-secret-${randomUUID()}`;
-    key = `sess:${sid}`;
+    key = nodeSessionKey(sid);
   });
 
   const ttl = async (): Promise<number> => (await client.get(key))?.ttl ?? -1;
@@ -290,7 +291,7 @@ describe('KaskStore', () => {
     };
     const own = promised(new KaskStore({ client, prefix: 'shop:', serializer, ttl: 1_000, secret: SECRET }));
     await own.set(sid, sessionOf('ada'));
-    const stored = await client.get(`shop:${sid}`);
+    const stored = await client.get(nodeSessionKey(sid, 'shop:'));
     expect(Buffer.from(stored?.value ?? []).toString()).toMatch(/\.user=ada$/);
     expect(stored?.ttl).toBeGreaterThan(DEFAULT_TTL);
     expect(await own.get(sid)).toMatchObject({ user: 'ada' });
@@ -312,7 +313,7 @@ describe('KaskStore', () => {
       'of another key',
       async () => {
         await store.set('other', sessionOf('ada'));
-        return Buffer.from((await client.get('sess:other'))?.value ?? []).toString();
+        return Buffer.from((await client.get(nodeSessionKey('other')))?.value ?? []).toString();
       },
     ],
   ])('treats a value %s as absent', async (_title, change) => {

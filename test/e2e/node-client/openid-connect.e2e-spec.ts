@@ -6,8 +6,9 @@ import express, { type NextFunction, type Request, type Response } from 'express
 import { auth, type ConfigParams } from 'express-openid-connect';
 import session from 'express-session';
 import { KaskClient, type KaskError } from '../../../clients/typescript/src/kask-client.js';
-import { KaskStore } from '../../../clients/typescript/src/kask-store.js';
+import { KaskStore, type KaskStoreOptions } from '../../../clients/typescript/src/kask-store.js';
 import { CLIENT_ID, IdentityProvider, type Subject } from '../../harness/clients/identity-provider.js';
+import { nodeSessionKey } from '../../harness/clients/node-session-key.js';
 import { CookieJar } from '../../harness/http/cookie-jar.js';
 import { SessionProxy } from '../../harness/http/session-proxy.js';
 import { Application } from '../../harness/service/application.js';
@@ -36,8 +37,13 @@ afterAll(async () => {
 });
 
 /** Each store has its own client, like a store in another process. */
-const newStore = (prefix?: string): Store =>
-  new KaskStore({ client: new KaskClient({ url, timeoutMs: 30_000 }), secret: SECRET, prefix }) as Store;
+const newStore = (prefix?: string, options: Partial<KaskStoreOptions> = {}): Store =>
+  new KaskStore({
+    client: new KaskClient({ url, timeoutMs: 30_000 }),
+    secret: SECRET,
+    prefix,
+    ...options,
+  }) as Store;
 
 /** Starts one process of a website. */
 async function startSite(config: ConfigParams) {
@@ -159,9 +165,31 @@ describe('express-openid-connect with KaskStore', () => {
     const site = await start();
     const jar = new CookieJar();
     await site.logIn(jar, ada);
-    proxy.failingReads = new RegExp(`${jar.get('appSession')}$`);
+    proxy.failingReads = new RegExp(nodeSessionKey(jar.get('appSession') ?? ''));
     expect(await site.userOf(jar)).toBe('anonymous');
     expect(jar.get('appSession')).toBeUndefined();
+  });
+
+  it('sends no id of a session, from its login to its logout', async () => {
+    const site = await start();
+    const jar = new CookieJar();
+    await site.logIn(jar, ada);
+    const id = jar.get('appSession');
+    for (const path of ['/', '/buy', '/logout']) await site.visit(jar, path);
+    expect(jar.get('appSession')).toBeUndefined();
+    expect(JSON.stringify(proxy.heads)).not.toContain(id);
+  });
+
+  it('keeps a session under its old key when the user logs in again, and its logout is final', async () => {
+    const [before, site] = [await start({ store: newStore(undefined, { oldKeys: 'write' }) }), await start()];
+    const jar = new CookieJar();
+    await before.logIn(jar, ada);
+    await site.logIn(jar, ada);
+    const copy = jar.copy();
+    expect(await new KaskClient({ url }).get(nodeSessionKey(jar.get('appSession') ?? ''))).toBeUndefined();
+    expect(await site.userOf(jar)).toBe(ada.sub);
+    expect(await site.visitSlowly(jar, () => before.visit(jar, '/logout'))).toMatchObject({ status: 200 });
+    expect(await site.userOf(copy)).toBe('anonymous');
   });
 
   it('does not read again after the save of a session that it has read', async () => {

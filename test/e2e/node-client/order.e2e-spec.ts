@@ -234,6 +234,19 @@ describe('a burst of writes to one key', () => {
     await expectArrivals('PATCH', 'PATCH');
   });
 
+  it.each([0, 1_000])('does not lose the owner of a write that has waited for %i ms', async (waitMs) => {
+    const owners = [undefined, { name: 'ada' }, undefined];
+    const calls = owners.map((owner, index) => client.set(key, String(index), { owner }));
+    calls.push(client.touch(key, { owner: { name: 'grace' } }).then(() => ({})));
+    calls.push(client.touch(key, { owner: { name: '' } }).then(() => ({})));
+    await expectArrivals('PUT 0');
+    jest.spyOn(performance, 'now').mockReturnValue(performance.now() + waitMs);
+    resume();
+    await Promise.all(calls);
+    const sent = arrivals.map(({ response }) => response.req.headers['kask-owner']);
+    expect(sent).toEqual([undefined, 'ada', undefined, 'grace', undefined]);
+  });
+
   it('does not lose the verification of a write that has waited for a second', async () => {
     await new KaskClient({ url: kask.url('') }).delete(key, { final: true });
     const calls = [false, true, false].map((verify) => errorOf(client.set(key, '1', { verify })));

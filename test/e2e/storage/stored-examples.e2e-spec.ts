@@ -4,7 +4,7 @@ import { DatabaseSync } from 'node:sqlite';
 import { gunzipSync } from 'node:zlib';
 import type { SessionData } from 'express-session';
 import { KaskClient } from '../../../clients/typescript/src/kask-client.js';
-import { KaskStore, UNSIGNED } from '../../../clients/typescript/src/kask-store.js';
+import { KaskStore, type KaskStoreOptions, UNSIGNED } from '../../../clients/typescript/src/kask-store.js';
 import { SessionHashService } from '../../../src/logging/session-hash.service.js';
 import { KEY_RECORD_KEY } from '../../../src/modules/storage/cassandra/statements/statements.js';
 import { SessionStore } from '../../../src/modules/storage/session.store.js';
@@ -216,16 +216,24 @@ describe('without encryption', () => {
     expect(kask.app.get(SessionHashService).hash(ODD_KEY)).toBe('c08c-30ee0f36ff0821d7');
   });
 
-  it.each(readJson('node-client.json') as ClientExample[])(
-    'the Node.js client reads $name, and writes the same',
-    async ({ secret, id, session, key, stored }) => {
-      const store = new KaskStore({ client, secret: secret ?? [UNSIGNED, 'unused'] });
-      await client.set(key, stored, { ttl: 3_600 });
-      // In the example, the expiry of the cookie is a string.
-      expect(JSON.stringify(await store.get(id))).toBe(JSON.stringify(session));
-      await client.delete(key);
-      await store.set(id, session);
-      expect(await read(key)).toBe(stored);
-    },
-  );
+  describe.each([
+    ['an old key', 'node-client.json', 'write'],
+    ['a hashed key', 'node-client-hashed.json', undefined],
+  ] as const)('under %s', (_title, file, oldKeys) => {
+    it.each(readJson(file) as ClientExample[])(
+      'the Node.js client reads $name, and writes the same',
+      async ({ secret, id, session, key, stored }) => {
+        const options: KaskStoreOptions = { client, secret: secret ?? [UNSIGNED, 'unused'] };
+        const store = new KaskStore(options);
+        await client.set(key, stored, { ttl: 3_600 });
+        // In the example, the expiry of the cookie is a string.
+        expect(JSON.stringify(await store.get(id))).toBe(JSON.stringify(session));
+        for (const writer of [store, new KaskStore({ ...options, oldKeys })]) {
+          await client.delete(key);
+          await writer.set(id, session);
+          expect(await read(key)).toBe(stored);
+        }
+      },
+    );
+  });
 });

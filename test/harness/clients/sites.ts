@@ -7,6 +7,7 @@ import { type WikiPage, WikiUser } from '../mediawiki/wiki-user.js';
 import { REPOSITORY } from '../repository.js';
 import { ProcessReaper } from '../system/process-reaper.js';
 import { temporaryDirectory } from '../system/temporary-directory.js';
+import { nodeSessionKey } from './node-session-key.js';
 import { PhpFpm } from './php-fpm.js';
 import type { Action } from './php-website.js';
 import { phpSessionKey } from './php.js';
@@ -103,7 +104,7 @@ export async function startExpress(host: WebHost, settings: SiteSettings): Promi
         return { status: response.status, body: await response.text() };
       },
       // The cookie is `s:ID.SIGNATURE`.
-      () => jar.get('connect.sid')?.replace(/^s%3A([^.]+).*/, 'sess:$1'),
+      () => jar.get('connect.sid')?.replace(/^s%3A([^.]+).*/, (_, id: string) => nodeSessionKey(id)),
     );
   };
   return { newUser, stop: () => reaper.finish() };

@@ -15,6 +15,8 @@ export interface ProxiedRequest {
 /** A proxy in front of the service that records requests, and can answer in its place. */
 export class SessionProxy {
   readonly requests: ProxiedRequest[] = [];
+  /** The head of each request, also of one that hangs, with its URL decoded. */
+  readonly heads: { method: string; url: string; headers: IncomingMessage['headers'] }[] = [];
   /** While this is set, each request is answered with this status. */
   failure: number | undefined;
   /** Reads of such a key are answered with 504. */
@@ -47,6 +49,7 @@ export class SessionProxy {
   private async handle(incoming: IncomingMessage, response: ServerResponse): Promise<void> {
     const { method = '', url = '', headers } = incoming;
     const body = Buffer.concat(await incoming.toArray());
+    this.heads.push({ method, url: unescape(url), headers });
     if (this.hangs?.(method)) return;
     const record = (status: number) => this.requests.push({ method, sent: body.length, status });
     const isFailingDelete = method === 'DELETE' && this.failingDeletes > 0;
