@@ -79,6 +79,7 @@ async function startSite(config: ConfigParams) {
   }
 
   return {
+    app,
     visit,
     userOf: async (jar: CookieJar) => (await visit(jar, '/')).text,
     async logIn(jar: CookieJar, subject: Subject) {
@@ -190,6 +191,27 @@ describe('express-openid-connect with KaskStore', () => {
     expect(await site.userOf(jar)).toBe(ada.sub);
     expect(await site.visitSlowly(jar, () => before.visit(jar, '/logout'))).toMatchObject({ status: 200 });
     expect(await site.userOf(copy)).toBe('anonymous');
+  });
+
+  it("lists and ends a user's other sessions, and gives the record of a logout no owner", async () => {
+    const user = (session: object): string | undefined => {
+      const claims = (session as { data: { id_token?: string } }).data.id_token?.split('.')[1];
+      return claims && (JSON.parse(Buffer.from(claims, 'base64url').toString()) as Subject).sub;
+    };
+    const store = newStore(undefined, { user });
+    const site = await start({ store });
+    site.app.get('/others', async (request, response) => {
+      const { appSession } = request as Request & { appSession: object };
+      const list = await store.sessionsOf(ada.sub, { current: appSession });
+      const ended = await store.destroySessionsOf(ada.sub, { except: appSession });
+      response.json([list.map(({ isCurrent }) => isCurrent).sort(), ended]);
+    });
+    const [own, other] = [new CookieJar(), new CookieJar()];
+    for (const jar of [own, other]) await site.logIn(jar, ada);
+    expect((await site.visit(own, '/others')).text).toBe('[[false,true],1]');
+    expect([await site.userOf(own), await site.userOf(other)]).toEqual([ada.sub, 'anonymous']);
+    expect(await site.logOutByProvider(ada)).toBe(204);
+    expect(await site.userOf(own)).toBe('anonymous');
   });
 
   it('does not read again after the save of a session that it has read', async () => {

@@ -67,6 +67,15 @@ describe('the package kask-client, installed from a fresh clone as the README sa
     expect(runModule('client.mjs', blockOf('Without express-session'))).toBe('a session of Alice\n');
   });
 
+  it('runs the example for the sessions of a user', () => {
+    const setup = `${blockOf('express-session')}
+      const [user, handle, request] = [7, 'unknown', { sessionID: 'first' }];
+      const writer = new KaskStore({ client, secret, user: () => user });
+      for (const id of ['first', 'second']) await writer.set(id, { cookie: {}, userId: user });`;
+    const report = 'console.log(list.length, (await store.sessionsOf(user)).length);';
+    expect(runModule('user.mjs', `${setup} { ${blockOf('Sessions of a user')} ${report} }`)).toBe('2 1\n');
+  });
+
   it('runs the example for express-session', () => {
     const visit = `
       app.get('/', ({ session }, response) => response.end(String((session.visits = (session.visits ?? 0) + 1))));
@@ -207,6 +216,24 @@ describe('the package kask-client, installed from a fresh clone as the README sa
       const copy = jar.copy();
       expect(await visit(jar, '/logout', {})).toMatch(/^302 /);
       expect(await visit(copy, '/')).toMatch(/^200 [^]*name="password"/);
+    });
+
+    it('lists the devices of a user, and logs out one of them or all others', async () => {
+      const [own, ...others] = [new CookieJar(), new CookieJar(), new CookieJar(), new CookieJar()];
+      const countLoggedIn = async (): Promise<number> =>
+        (await Promise.all(others.map((jar) => visit(jar, '/')))).filter((page) => page.includes('ada is'))
+          .length;
+      for (const jar of [own, ...others])
+        await visit(jar, '/login', { user: 'ada', password: 'correct horse battery staple' });
+      const page = await visit(own, '/devices');
+      const handles = page.match(/(?<=name="handle" value=")\w+/g) ?? [];
+      expect([page.match(/This device/g)?.length, handles.length]).toEqual([1, 3]);
+      expect(await visit(new CookieJar(), '/devices/logout-others', {})).toMatch(/^302 /);
+      expect(await visit(own, '/devices/logout', { handle: handles[0]! })).toMatch(/^302 /);
+      expect(await countLoggedIn()).toBe(2);
+      expect(await visit(own, '/devices/logout-others', {})).toMatch(/^302 /);
+      expect(await countLoggedIn()).toBe(0);
+      expect(await visit(own, '/devices')).toMatch(/^200 [^]*This device/);
     });
   });
 });

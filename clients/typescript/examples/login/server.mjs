@@ -7,7 +7,12 @@ import { KaskStore } from 'kask-client/express-session';
 
 const { KASK_URL = 'http://127.0.0.1:8080/sessions/v1/', PORT = '3001' } = process.env;
 const secret = process.env.SESSION_SECRET;
-const store = new KaskStore({ client: new KaskClient({ url: KASK_URL }), secret, prefix: 'login-example:' });
+const store = new KaskStore({
+  client: new KaskClient({ url: KASK_URL }),
+  secret,
+  prefix: 'login-example:',
+  user: (session) => session.user,
+});
 const passwords = new Map([['ada', hash('correct horse battery staple')]]);
 
 const app = express();
@@ -28,8 +33,31 @@ app.get('/', ({ session }, response) => {
   if (!session.user) return response.send(loginForm(''));
   response.send(
     page(`<p>${session.user} is logged in since ${session.since}.</p>
+    <p><a href="/devices">Your devices</a></p>
     <form method="post" action="/logout"><button>Log out</button></form>`),
   );
+});
+
+app.use('/devices', ({ session }, response, next) => (session.user ? next() : response.redirect('/')));
+
+app.get('/devices', async ({ session, sessionID }, response) => {
+  const devices = await store.sessionsOf(session.user, { current: sessionID });
+  response.send(
+    page(`<h1>Your devices</h1>
+    <ul>${devices.map(deviceItem).join('')}</ul>
+    <form method="post" action="/devices/logout-others"><button>Log out my other devices</button></form>
+    <p><a href="/">Back</a></p>`),
+  );
+});
+
+app.post('/devices/logout', async ({ session, body }, response) => {
+  await store.destroyListedSession(session.user, body?.handle);
+  response.redirect('/devices');
+});
+
+app.post('/devices/logout-others', async ({ session, sessionID }, response) => {
+  await store.destroySessionsOf(session.user, { except: sessionID });
+  response.redirect('/devices');
 });
 
 app.post('/login', (request, response, next) => {
@@ -72,6 +100,12 @@ function isPassword(user, password) {
 
 function hash(password) {
   return scryptSync(password, 'in production: a random salt for each user', 32);
+}
+
+function deviceItem({ handle, session, isCurrent }) {
+  if (isCurrent) return `<li>This device, since ${session.since}</li>`;
+  return `<li><form method="post" action="/devices/logout">Another device, since ${session.since}
+    <button name="handle" value="${handle}">Log out</button></form></li>`;
 }
 
 function loginForm(message) {

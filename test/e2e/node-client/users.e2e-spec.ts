@@ -1,0 +1,280 @@
+import { randomUUID } from 'node:crypto';
+import { inspect } from 'node:util';
+import type { SessionData } from 'express-session';
+import {
+  KaskClient,
+  KaskProtocolError,
+  KaskUnavailable,
+} from '../../../clients/typescript/src/kask-client.js';
+import { KaskStore, type KaskStoreOptions } from '../../../clients/typescript/src/kask-store.js';
+import { calling, ExpressSite, inKask, type Page } from '../../harness/clients/express-site.js';
+import { nodeSessionKey } from '../../harness/clients/node-session-key.js';
+import { CookieJar } from '../../harness/http/cookie-jar.js';
+import { SessionProxy } from '../../harness/http/session-proxy.js';
+import { Application } from '../../harness/service/application.js';
+
+const SECRET = 'a secret of the application';
+const HOUR_MS = 3_600_000;
+const user = (session: SessionData) => session.user;
+
+let proxy: SessionProxy;
+let url: string;
+let client: KaskClient;
+let store: KaskStore;
+let ada: string;
+let grace: string;
+
+beforeAll(async () => {
+  const kask = await Application.start();
+  proxy = await SessionProxy.start(kask.origin);
+  url = proxy.origin + kask.path('');
+  client = new KaskClient({ url, timeoutMs: 30_000, retries: 0 });
+});
+beforeEach(() => {
+  [store, ada, grace] = [newStore(), `Žofie, ada/${randomUUID()}`, randomUUID()];
+  Object.assign(proxy, { failure: undefined, failingReads: undefined });
+  proxy.heads.length = 0;
+});
+afterEach(() => jest.restoreAllMocks());
+afterAll(async () => {
+  client?.close();
+  await proxy?.stop();
+});
+
+/** Each store stands for another process. */
+const newStore = (options: Partial<KaskStoreOptions> = {}) =>
+  new KaskStore({ client, secret: SECRET, user, ...options });
+
+function sessionOf(name: unknown, cart?: string): SessionData {
+  return {
+    cookie: { originalMaxAge: HOUR_MS, expires: new Date(Date.now() + HOUR_MS) },
+    user: name as string,
+    cart,
+  };
+}
+
+/** Returns the id of a new session. */
+async function logIn(name: unknown, cart?: string, writer = store): Promise<string> {
+  const sid = randomUUID();
+  await writer.set(sid, sessionOf(name, cart));
+  return sid;
+}
+
+const cartsOf = async (name: string | number, reader = store) =>
+  (await reader.sessionsOf(name)).map(({ session }) => session.cart).sort();
+const areLive = (...ids: string[]) => Promise.all(ids.map(async (id) => Boolean(await newStore().get(id))));
+/** Returns the header Kask-Owner of each write and renewal since the last call. */
+const ownersSent = () =>
+  proxy.heads
+    .splice(0)
+    .flatMap(({ method, headers }) => (/PUT|PATCH/.test(method) ? [headers['kask-owner']] : []));
+
+describe('sessionsOf', () => {
+  it('returns only the live sessions of that user, under its own prefix', async () => {
+    await logIn(ada, 'book');
+    await logIn(ada, 'pen');
+    await store.destroy(await logIn(ada, 'logged out'));
+    await logIn(grace, 'of Grace');
+    await logIn(ada, 'forged', newStore({ secret: 'another' }));
+    await store.set(await logIn(ada), sessionOf(grace, 'taken over'));
+    const prefixes = ['sess:admin:', '', 'ž /*'];
+    for (const prefix of prefixes) await logIn(ada, prefix, newStore({ prefix }));
+    expect(await cartsOf(ada)).toEqual(['book', 'pen']);
+    for (const prefix of prefixes) expect(await cartsOf(ada, newStore({ prefix }))).toEqual([prefix]);
+    expect(await store.sessionsOf(randomUUID())).toEqual([]);
+  });
+
+  it('returns more sessions than it reads at once', async () => {
+    await Promise.all(Array.from({ length: 70 }, () => logIn(ada)));
+    expect(new Set((await store.sessionsOf(ada)).map(({ handle }) => handle)).size).toBe(70);
+  });
+
+  it('leaves out a session that a slow page has renewed for its former user', async () => {
+    const sid = await logIn(ada);
+    const [{ handle } = { handle: '' }] = await store.sessionsOf(ada);
+    await store.set(sid, sessionOf(grace));
+    await store.touch(sid, sessionOf(ada));
+    expect(await store.sessionsOf(ada)).toEqual([]);
+    expect(await store.destroyListedSession(ada, handle)).toBe(false);
+  });
+
+  it('marks the current session and shows no id, also under an old key', async () => {
+    const ids = {
+      new: await logIn(ada, 'new'),
+      old: await logIn(ada, 'old', newStore({ oldKeys: 'write' })),
+    };
+    for (const [cart, current] of Object.entries(ids)) {
+      const list = await newStore().sessionsOf(ada, { current });
+      expect(list.filter(({ isCurrent }) => isCurrent)).toMatchObject([{ session: { cart } }]);
+      expect(inspect(list, { depth: Infinity, showHidden: true })).not.toContain(current);
+    }
+    expect(JSON.stringify(proxy.heads)).not.toContain(ids.new);
+  });
+
+  it('takes a number and its text for the same user, also 0', async () => {
+    await logIn(0, 'book');
+    expect([await cartsOf(0), await cartsOf('0')]).toEqual([['book'], ['book']]);
+  });
+
+  it('fails if one session cannot be read', async () => {
+    proxy.failingReads = new RegExp(nodeSessionKey(await logIn(ada)));
+    await expect(store.sessionsOf(ada)).rejects.toBeInstanceOf(KaskUnavailable);
+  });
+});
+
+describe('destroySessionsOf', () => {
+  it("ends all sessions of the user against slow pages, and no one else's", async () => {
+    const ids = [await logIn(ada), await logIn(ada, '', newStore({ oldKeys: 'write' }))];
+    const stranger = await logIn(grace);
+    const slow = await Promise.all(ids.map((id) => store.get(id)));
+    expect(await newStore().destroySessionsOf(ada)).toBe(2);
+    for (const [index, id] of ids.entries()) await store.set(id, slow[index]!);
+    expect(await areLive(...ids, stranger)).toEqual([false, false, true]);
+  });
+
+  it.each([
+    ['read', true],
+    ['read', false],
+    ['write', true],
+    ['write', false],
+  ] as const)('spares the exception from oldKeys: %s, read before: %s', async (oldKeys, isRead) => {
+    const [except, other] = [await logIn(ada, '', newStore({ oldKeys })), await logIn(ada)];
+    if (isRead) await store.get(except);
+    expect(await store.destroySessionsOf(ada, { except })).toBe(1);
+    expect(JSON.stringify(proxy.heads).includes(except)).toBe(oldKeys === 'write');
+    expect(await areLive(except, other)).toEqual([true, false]);
+  });
+
+  it('does not send the id of an exception that is not saved yet', async () => {
+    const except = randomUUID();
+    await store.destroySessionsOf(ada, { except });
+    expect(JSON.stringify(proxy.heads)).not.toContain(except);
+  });
+
+  it('ends the sessions also if they cannot be listed', async () => {
+    await logIn(ada);
+    jest.spyOn(client, 'keysOf').mockRejectedValue(new Error('too many sessions'));
+    expect(await store.destroySessionsOf(ada, { except: randomUUID() })).toBe(1);
+  });
+
+  it("may take longer than the client's timeout", async () => {
+    const timeout = jest.spyOn(AbortSignal, 'timeout');
+    await newStore({ client: new KaskClient({ url }) }).destroySessionsOf(ada);
+    expect(timeout.mock.calls[0]?.[0]).toBeGreaterThan(20_000);
+  });
+});
+
+describe('destroyListedSession', () => {
+  it.each(['read', 'write'] as const)(
+    'ends one session, only for its user, from oldKeys: %s',
+    async (oldKeys) => {
+      const ids = [await logIn(ada, 'book', newStore({ oldKeys })), await logIn(ada), await logIn(grace)];
+      const { handle } = (await store.sessionsOf(ada)).find(({ session }) => session.cart === 'book')!;
+      expect(await store.destroyListedSession(grace, handle)).toBe(false);
+      const slow = await store.get(ids[0]!);
+      expect(await newStore().destroyListedSession(ada, handle)).toBe(true);
+      await store.set(ids[0]!, slow!);
+      expect(await areLive(...ids)).toEqual([false, true, true]);
+      expect(await store.destroyListedSession(ada, handle)).toBe(false);
+    },
+  );
+});
+
+describe('the methods for a user', () => {
+  const CALLS: [string, (own: KaskStore, name: string) => Promise<unknown>][] = [
+    ['sessionsOf', (own, name) => own.sessionsOf(name)],
+    ['destroySessionsOf', (own, name) => own.destroySessionsOf(name)],
+    [
+      'destroyListedSession',
+      async (own, name) => own.destroyListedSession(name, (await own.sessionsOf(name))[0]!.handle),
+    ],
+  ];
+
+  it.each(CALLS)('%s needs the option user, and a user', async (_title, call) => {
+    await expect(call(newStore({ user: undefined }), ada)).rejects.toThrow('needs the option user');
+    for (const name of [undefined, null, ''])
+      await expect(call(store, name as string)).rejects.toThrow('The user is missing');
+  });
+
+  it.each(CALLS)('%s fails in an outage, and has the user in no URL or error', async (_title, call) => {
+    proxy.failure = 503;
+    const error = await call(store, grace).catch((reason: unknown) => reason);
+    expect(error).toBeInstanceOf(KaskUnavailable);
+    expect(inspect([error, proxy.heads.map((head) => head.url)], { depth: Infinity })).not.toContain(grace);
+  });
+
+  it.each(CALLS)('%s fails for the 404 of an older Kask, and the 200 of a proxy', async (_title, call) => {
+    for (proxy.failure of [404, 200])
+      await expect(call(store, ada)).rejects.toBeInstanceOf(KaskProtocolError);
+  });
+
+  it.each(CALLS.slice(1))('%s leaves the key open with final: false', async (_title, call) => {
+    const own = newStore({ final: false });
+    const sid = await logIn(ada, '', own);
+    await call(own, ada);
+    expect(await areLive(sid)).toEqual([false]);
+    await own.set(sid, sessionOf(ada));
+    expect(await areLive(sid)).toEqual([true]);
+  });
+});
+
+describe('the owner', () => {
+  it('is named by each write and renewal of a website, and removed once', async () => {
+    const site = await ExpressSite.start(inKask(url), { kask: { user } });
+    const set =
+      (data: Partial<SessionData>): Page =>
+      ({ session }) =>
+        Object.assign(session, data);
+    const read = () => {};
+    try {
+      for (const page of [set({ cart: 'book' }), read, set({ user: grace }), read]) await site.visit(page);
+      site.restart({});
+      for (const page of [set({ user: undefined }), read, set({ cart: 'pen' })]) await site.visit(page);
+      expect(ownersSent()).toEqual([undefined, undefined, grace, grace, '', undefined, undefined]);
+      await site.visit(calling('save'), new CookieJar());
+      expect(Object.keys(proxy.heads[0]!.headers).filter((name) => /owner|prefix|final/.test(name))).toEqual(
+        [],
+      );
+    } finally {
+      site.stop();
+    }
+  });
+
+  it('is removed by the repeat of a failed write', async () => {
+    jest.spyOn(process, 'emitWarning').mockImplementation(() => {});
+    const sid = await logIn(grace);
+    proxy.failure = 503;
+    await expect(store.set(sid, sessionOf(null))).rejects.toBeInstanceOf(KaskUnavailable);
+    proxy.failure = undefined;
+    await store.set(sid, sessionOf(null));
+    expect(ownersSent()).toEqual([grace, '', '']);
+  });
+
+  it('of an earlier session is named by one renewal, even if its expiry is unchanged', async () => {
+    const sid = await logIn(grace, 'book', newStore({ user: undefined }));
+    expect(await cartsOf(grace)).toEqual([]);
+    for (let count = 0; count < 3; count++) await store.touch(sid, (await store.get(sid))!);
+    expect(await cartsOf(grace)).toEqual(['book']);
+    expect(ownersSent()).toEqual([undefined, grace]);
+  });
+
+  it.each([undefined, null, ''])('is not sent for the user %p', async (name) => {
+    await logIn(name);
+    expect(ownersSent()).toEqual([undefined]);
+  });
+
+  it.each([{ name: 'Ada' }, ['Ada'], false, NaN, 'Ada\ud800'].map((name) => ({ name })))(
+    'cannot be $name, which fails a write without showing it, but no read',
+    async ({ name }) => {
+      const warnings = jest.spyOn(process, 'emitWarning').mockImplementation(() => {});
+      const sid = await logIn(ada, '', newStore({ user: undefined }));
+      const own = newStore({ user: () => name as string });
+      const error = await own.set(sid, (await own.get(sid))!).catch((reason: unknown) => reason);
+      expect(error).toMatchObject({
+        name: 'TypeError',
+        message: expect.stringContaining('A user must be') as string,
+      });
+      expect(inspect([error, warnings.mock.calls])).not.toContain('Ada');
+    },
+  );
+});
