@@ -137,13 +137,12 @@ export class KaskClient {
 
   /** Returns the keys of an owner's live sessions in the datacenter of the service. */
   async keysOf(owner: Owner, options: CallOptions = {}): Promise<string[]> {
-    const { sessions } = await this.#callForOwner('list', { owner }, options);
-    return sessions.map(({ key }) => key);
+    return (await this.#post<{ sessions: { key: string }[] }>(owner, options)).sessions.map(({ key }) => key);
   }
 
   /** Deletes an owner's sessions, and returns their number. Rejects unless all datacenters confirm it. */
   async deleteKeysOf(owner: Owner, options: CallOptions & { except?: string[] } = {}): Promise<number> {
-    return (await this.#callForOwner('end', { owner, except: options.except ?? [] }, options)).ended;
+    return (await this.#post<{ ended: number }>(owner, options, options.except ?? [])).ended;
   }
 
   /**
@@ -171,16 +170,19 @@ export class KaskClient {
   /** Sends a request after the earlier calls for its key. Resolves with undefined for an absent session. */
   async #call(key: string, parts: Omit<KaskRequest, 'path'>, options: CallOptions) {
     if (key === '') throw new TypeError('The key of a session is empty');
-    if (parts.method !== 'PUT' && isMalformed(key)) return undefined;
+    // Kask refuses a key that is too long, has a NUL or is not UTF-8. Such a key may come from a cookie.
+    const isMalformed = Buffer.byteLength(key) > MAX_KEY_BYTES || key.includes('\0') || !key.isWellFormed();
+    if (parts.method !== 'PUT' && isMalformed) return undefined;
     // A caller that passes on the rest of its own time may have none left.
     const timeoutMs = wholeNumber('timeoutMs', options.timeoutMs ?? this.#timeoutMs, 0);
-    const request = { ...parts, path: this.#basePath + encodeURIComponent(key) };
+    const path = this.#basePath + encodeURIComponent(key);
     const send = async (isOvertaken: () => boolean): Promise<KaskResponse | undefined> => {
       const endsAt = performance.now() + timeoutMs;
-      const response = await this.#sendWithRetries(request, endsAt);
+      const response = await this.#sendWithRetries({ ...parts, path }, endsAt);
+      if (!parts.verify) return response;
+      const stored = await this.#sendWithRetries({ method: 'GET', path }, endsAt).catch(failVerification);
       // A later logout of this client removes the value in any case.
-      if (request.verify && !(await this.#exists(request.path, endsAt)) && !isOvertaken())
-        throw new KaskRefused(KEY_CLOSED, { problem: 'key_closed' });
+      if (!stored && !isOvertaken()) throw new KaskRefused(KEY_CLOSED, { problem: 'key_closed' });
       return response;
     };
     const queue: KeyQueue =
@@ -188,35 +190,21 @@ export class KaskClient {
       new KeyQueue(() => this.#queues.get(key) === queue && this.#queues.delete(key));
     this.#queues.set(key, queue);
     const closes = this.#closes;
-    return queue.add({ ...request, timeoutMs, send }).catch((error: unknown) => {
-      const mayRepeat = request.final && error instanceof KaskUnavailable && closes === this.#closes;
-      if (mayRepeat) this.#failedLogouts.add(request.path);
+    return queue.add({ ...parts, path, timeoutMs, send }).catch((error: unknown) => {
+      const mayRepeat = parts.final && error instanceof KaskUnavailable && closes === this.#closes;
+      if (mayRepeat) this.#failedLogouts.add(path);
       throw error;
     });
   }
 
-  async #callForOwner(
-    action: 'list' | 'end',
-    parts: { owner: Owner; except?: string[] },
-    options: CallOptions,
-  ) {
-    const path = `${this.#basePath}${encodeURIComponent(parts.owner.prefix ?? '')}*/${action}`;
+  /** Lists the sessions of an owner, or with `except`, ends them. */
+  async #post<Result>(owner: Owner, options: CallOptions, except?: string[]): Promise<Result> {
+    const path = `${this.#basePath}${encodeURIComponent(owner.prefix ?? '')}*/${except ? 'end' : 'list'}`;
     const timeoutMs = options.timeoutMs ?? Math.max(this.#timeoutMs, OWNER_TIMEOUT_MS);
     const endsAt = performance.now() + wholeNumber('timeoutMs', timeoutMs, 0);
-    const result = jsonOf(await this.#sendWithRetries({ ...parts, method: 'POST', path }, endsAt));
-    if ('sessions' in result || 'ended' in result)
-      return result as { sessions: { key: string }[]; ended: number };
+    const result = jsonOf(await this.#sendWithRetries({ method: 'POST', path, owner, except }, endsAt));
+    if ('sessions' in result || 'ended' in result) return result as Result;
     throw new KaskProtocolError('The response to POST is not from Kask');
-  }
-
-  /** Reads a key after a write. If the read fails, the outcome of the write is unknown. */
-  async #exists(path: string, endsAt: number): Promise<boolean> {
-    try {
-      return (await this.#sendWithRetries({ method: 'GET', path }, endsAt)) !== undefined;
-    } catch (error) {
-      if (!(error instanceof KaskUnavailable)) throw error;
-      throw new KaskUnavailable(`PUT is not verified: ${error.message}`, true, error);
-    }
   }
 
   async #sendWithRetries(request: KaskRequest, endsAt: number): Promise<KaskResponse | undefined> {
@@ -228,25 +216,23 @@ export class KaskClient {
       } catch (error) {
         if (!(error instanceof KaskUnavailable)) throw error;
         if (error.outcomeUnknown) uncertain = error;
-        if (retriesLeft === 0 || !canRetry(error, request)) throw uncertain ?? error;
+        const isTemporary = error.status === undefined || TEMPORARY.includes(error.status);
+        // A repeated write could undo a later write or delete.
+        const isSafe = request.method !== 'PUT' || !error.outcomeUnknown;
         // Random, so that clients do not retry at the same time.
         const waitMs = (error.retryAfterMs ?? 0) + Math.random() * pauseMs;
-        if (performance.now() + waitMs >= endsAt) throw uncertain ?? error;
+        const hasTime = retriesLeft > 0 && performance.now() + waitMs < endsAt;
+        if (!isTemporary || !isSafe || !hasTime) throw uncertain ?? error;
         await sleep(waitMs);
       }
     }
   }
 }
 
-/** Kask refuses a key that is too long, has a NUL or is not UTF-8. Such a key may come from a cookie. */
-function isMalformed(key: string): boolean {
-  return Buffer.byteLength(key) > MAX_KEY_BYTES || key.includes('\0') || !key.isWellFormed();
-}
-
-function canRetry(error: KaskUnavailable, { method }: KaskRequest): boolean {
-  if (error.status !== undefined && !TEMPORARY.includes(error.status)) return false;
-  // A repeated write could undo a later write or delete.
-  return method !== 'PUT' || !error.outcomeUnknown;
+/** If the read after a write fails, the outcome of the write is unknown. */
+function failVerification(error: unknown): never {
+  if (!(error instanceof KaskUnavailable)) throw error;
+  throw new KaskUnavailable(`PUT is not verified: ${error.message}`, true, error);
 }
 
 /** Reads a number, which may be the text of an environment variable. Throws a TypeError for anything else. */
@@ -255,6 +241,4 @@ function wholeNumber(name: string, value: number | string, least: number): numbe
   throw new TypeError(`The option ${name} must be a whole number, at least ${least}, without a unit`);
 }
 
-function ttlOf({ headers: { 'kask-ttl': seconds } }: KaskResponse): number | undefined {
-  return seconds === undefined ? undefined : Number(seconds);
-}
+const ttlOf = ({ headers: { 'kask-ttl': ttl } }: KaskResponse) => (ttl === undefined ? ttl : Number(ttl));

@@ -10,10 +10,7 @@ export { UNSIGNED } from './signer.js';
 
 export interface KaskStoreOptions {
   client: KaskClient;
-  /**
-   * Signs the stored sessions. A session without a valid signature counts as absent. In a list, the first
-   * secret signs and all are accepted. `UNSIGNED` stands for sessions without a signature.
-   */
+  /** Signs the stored sessions. A session without a valid signature counts as absent. See `Secrets`. */
   secret: Secrets;
   /** Prefix of the keys, different for each application. Default `sess:`. */
   prefix?: string;
@@ -28,10 +25,7 @@ export interface KaskStoreOptions {
   final?: boolean;
   /** Returns the user of a session, for `sessionsOf`. Undefined, null and '' mean none. */
   user?: (session: SessionData) => User | null | undefined;
-  /**
-   * Old keys contain the session id instead of its hash. With `read`, the default, a session keeps its old
-   * key. `write` also gives one to new sessions, for a rolling upgrade. `ignore` never sends an id.
-   */
+  /** Old keys contain the session id. `read`, the default, finds them, and `write` also creates them. */
   oldKeys?: 'write' | 'read' | 'ignore';
   /** An option of connect-redis. `true` throws, because this store always renews a session. */
   disableTouch?: false;
@@ -54,7 +48,6 @@ type Found = (error: unknown, session?: SessionData | null) => void;
 const RENEWAL_MARGIN_SECONDS = 3;
 /** Kask shortens this TTL to its `max_ttl`. */
 const LONGEST_TTL_SECONDS = 20 * 365 * 86_400;
-const PARALLEL_READS = 32;
 
 /**
  * Stores sessions of express-session in Kask. Errors are passed to the callback, and express-session then
@@ -70,7 +63,8 @@ export class KaskStore extends Store {
   readonly #client: KaskClient;
   readonly #signer: Signer;
   readonly #keys: SessionKeys;
-  readonly #options: KaskStoreOptions & { prefix: string; final: boolean; serializer: Serializer };
+  readonly #options: KaskStoreOptions;
+  readonly #scope: { prefix: string; final: boolean };
   /** The expiry of each result of `get`, unless its TTL ends earlier. */
   readonly #storedUntil = new WeakMap<SessionData, number>();
   /**
@@ -82,7 +76,7 @@ export class KaskStore extends Store {
 
   constructor(options: KaskStoreOptions) {
     super();
-    const { prefix = 'sess:', ttl, serializer = JSON, final = true } = options;
+    const { prefix = 'sess:', ttl, final = true } = options;
     if (options.disableTouch)
       throw new TypeError('The option disableTouch is not supported: each request renews its session');
     // The text 'false' would count as true.
@@ -94,7 +88,8 @@ export class KaskStore extends Store {
     this.#client = options.client;
     this.#signer = new Signer(options.secret);
     this.#keys = new SessionKeys(prefix, options.oldKeys);
-    this.#options = { ...options, prefix, serializer, final };
+    this.#options = { ...options };
+    this.#scope = { prefix, final };
   }
 
   /* eslint-disable @typescript-eslint/no-misused-promises -- a caller may discard these promises */
@@ -141,13 +136,13 @@ export class KaskStore extends Store {
 
   /** Returns the live sessions of a user. Like the next two methods, it needs the option `user`. */
   async sessionsOf(user: User, { current }: { current?: Current } = {}): Promise<ListedSession[]> {
-    const [sessions, own] = [await this.#list(user), this.#keysOf(current)];
+    const [sessions, own] = [await this.#list(user), this.#keys.narrow(current)];
     return sessions.map(({ key, handle, session }) => ({ handle, session, isCurrent: own.includes(key) }));
   }
 
   /** Ends the sessions of a user, and returns their number. Rejects if one may be left in any datacenter. */
   async destroySessionsOf(user: User, { except }: { except?: Current } = {}): Promise<number> {
-    const [owner, keys] = [this.#asOwner(user), this.#keysOf(except)];
+    const [owner, keys] = [this.#asOwner(user), this.#keys.narrow(except)];
     // The absence of the hashed key would not show that the session is old: it may not be saved yet.
     if (keys[1] && !(await this.#client.keysOf(owner).catch(() => undefined))?.includes(keys[1])) keys.pop();
     return this.#client.deleteKeysOf(owner, { except: keys });
@@ -156,7 +151,7 @@ export class KaskStore extends Store {
   /** Ends one result of `sessionsOf`. Returns false if the user has no session with this handle. */
   async destroyListedSession(user: User, handle: string): Promise<boolean> {
     const listed = (await this.#list(user)).find((each) => each.handle === handle);
-    if (listed) await this.#client.delete(listed.key, { final: this.#options.final });
+    if (listed) await this.#client.delete(listed.key, { final: this.#scope.final });
     return listed !== undefined;
   }
 
@@ -183,7 +178,7 @@ export class KaskStore extends Store {
     this.destroy(oldId, (error) => {
       request.sessionStore.generate(request);
       // The save of the new session would fail too, but possibly after the response.
-      if (this.#options.final && request.sessionID === oldId)
+      if (this.#scope.final && request.sessionID === oldId)
         error ??= new Error('genid returned the id of a destroyed session; set final: false in KaskStore');
       if (error) Object.assign(request, { sessionID: undefined });
       done(error);
@@ -209,7 +204,11 @@ export class KaskStore extends Store {
     const stored = await this.#client.get(key);
     const value = stored && this.#signer.verify(key, stored.value);
     if (!value) return stored && null;
-    const session = this.#parse(new TextDecoder().decode(value));
+    const [text, { serializer = JSON }] = [new TextDecoder().decode(value), this.#options];
+    const session = await Promise.try(() => serializer.parse(text) as SessionData).catch(() => {
+      // The message of a JSON parser contains the beginning of the text.
+      throw new Error('The serializer cannot parse a stored session');
+    });
     const writtenExpiry = expiryOf(session);
     if (writtenExpiry === undefined) return session;
     const ttlEnd = askedAt + stored.ttl * 1000;
@@ -222,27 +221,14 @@ export class KaskStore extends Store {
     return session;
   }
 
-  #parse(text: string): SessionData {
-    try {
-      return this.#options.serializer.parse(text);
-    } catch {
-      // The message of a JSON parser contains the beginning of the text.
-      throw new Error('The serializer cannot parse a stored session');
-    }
-  }
-
   /** The value decides, because a slow renewal can return a session to the list of its former user. */
   async #list(user: User) {
-    const keys = (await this.#client.keysOf(this.#asOwner(user))).sort();
-    const load = async (key: string) => {
-      const session = await this.#load(key);
-      return session && this.#userOf(session) === nameOf(user)
-        ? [{ key, handle: hash('sha256', key), session }]
-        : [];
-    };
     const found = [];
-    while (keys.length > 0) found.push(...(await Promise.all(keys.splice(0, PARALLEL_READS).map(load))));
-    return found.flat();
+    for (const key of (await this.#client.keysOf(this.#asOwner(user))).sort()) {
+      const [handle, session] = [hash('sha256', key), await this.#load(key)];
+      if (session && this.#userOf(session) === nameOf(user)) found.push({ key, handle, session });
+    }
+    return found;
   }
 
   async #write(sid: string, session: SessionData): Promise<void> {
@@ -251,8 +237,8 @@ export class KaskStore extends Store {
     // With `absoluteDuration: false`, express-openid-connect gives the record of a logout no lifetime.
     const ttl = wanted === 0 ? LONGEST_TTL_SECONDS : wanted;
     const [place, name] = [this.#keys.assign(sid, session), this.#userOf(session, sid)];
-    const owner = (place.hasOwner ||= name !== '') ? this.#owner(name) : undefined;
-    const value = this.#signer.sign(place.key, this.#options.serializer.stringify(session));
+    const owner = (place.hasOwner ||= name !== '') ? { ...this.#scope, name } : undefined;
+    const value = this.#signer.sign(place.key, (this.#options.serializer ?? JSON).stringify(session));
     const [object, identity] = identify(sid, session);
     const verify = this.#stored.get(object) !== identity;
     try {
@@ -268,13 +254,13 @@ export class KaskStore extends Store {
 
   /** @param expired a session whose cookie has expired, which leaves its key open */
   async #destroy(sid: string, expired?: SessionData): Promise<void> {
-    const final = this.#options.final && !expired && !isLogoutRecord(sid);
+    const final = this.#scope.final && !expired && !isLogoutRecord(sid);
     const remove = (key: string) => this.#client.delete(key, { final });
     const [[hashed, old], known] = [this.#keys.of(sid), this.#keys.find(sid, expired)?.key];
     // A process that has not read an old session would write it under the hashed key.
     if (old && known === old) return void (await Promise.all([old, hashed].map(remove)));
     // If `genid` returns an id again, a new session can hide an old one.
-    let mayBeOld = !this.#options.final;
+    let mayBeOld = !this.#scope.final;
     try {
       if (old && !known) mayBeOld ||= !(await this.#client.get(hashed));
     } finally {
@@ -287,7 +273,7 @@ export class KaskStore extends Store {
     const wanted = this.#ttlOf(session);
     if (wanted === 0) return this.#destroy(sid, session);
     const [expiry, place] = [expiryOf(session), this.#keys.find(sid, session)];
-    const owner = this.#owner(this.#userOf(session, sid));
+    const owner = { ...this.#scope, name: this.#userOf(session, sid) };
     // A caller that repeats `get` and `touch` with an unchanged cookie would round its expiry up each time.
     const isUnchanged = expiry !== undefined && expiry === this.#storedUntil.get(session);
     if (isUnchanged && (!owner.name || place?.hasSentOwner)) return;
@@ -304,26 +290,14 @@ export class KaskStore extends Store {
     }
   }
 
-  /** Returns the key of a session, or its possible keys if this process has not used it. */
-  #keysOf(current: Current = {}): string[] {
-    const isId = typeof current === 'string';
-    const place = isId ? this.#keys.find(current) : this.#keys.find(undefined, current ?? {});
-    return place ? [place.key] : isId ? this.#keys.of(current) : [];
-  }
-
   #userOf(session: SessionData, sid = ''): string {
     return isLogoutRecord(sid) ? '' : nameOf(this.#options.user?.(session));
   }
 
-  #owner(name: string) {
-    return { name, prefix: this.#options.prefix, final: this.#options.final };
-  }
-
   #asOwner(user: User) {
-    if (!this.#options.user)
-      throw new TypeError('KaskStore needs the option user to find the sessions of a user');
+    if (!this.#options.user) throw new TypeError('This method of KaskStore needs the option user');
     if (nameOf(user) === '') throw new TypeError('The user is missing or empty');
-    return this.#owner(nameOf(user));
+    return { ...this.#scope, name: nameOf(user) };
   }
 
   #warnIfShortened(wanted = 0, granted = Infinity): void {
@@ -366,9 +340,7 @@ function deliver<Result>(
 function nameOf(user: unknown): string {
   const name = Number.isFinite(user) ? String(user) : (user ?? '');
   if (typeof name === 'string' && name.isWellFormed()) return name;
-  throw new TypeError(
-    `A user must be a well-formed string or a finite number, but is of type ${typeof user}`,
-  );
+  throw new TypeError(`A user must be a well-formed string or a finite number, not this ${typeof user}`);
 }
 
 /** Returns the expiry of the cookie in milliseconds since 1970, if it has one. */

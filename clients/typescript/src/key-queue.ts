@@ -111,7 +111,9 @@ export class KeyQueue {
     try {
       const result = await call.send(() => this.#closes > call.closesBefore);
       for (const each of takeAll()) each.resolve(hasSameForm(each, call) ? result : result && REPLACED);
-      if (call.final) this.#sendAll();
+      // The calls for a closed key have the same effect in any order, so none waits for a write that hangs.
+      if (call.final) for (const next of this.#waiting) void this.#send(next);
+      if (call.final) this.#onUnneeded();
     } catch (error) {
       // If this write was certainly not applied, the replaced ones get their own turn.
       const mayBeApplied = error instanceof KaskUnavailable && error.outcomeUnknown;
@@ -119,12 +121,6 @@ export class KeyQueue {
     }
     running.delete(call);
     this.#advance();
-  }
-
-  /** The calls for a closed key have the same effect in any order, so none waits for a write that hangs. */
-  #sendAll(): void {
-    for (const call of this.#waiting) void this.#send(call);
-    this.#onUnneeded();
   }
 
   #giveUp(call: Entry): void {
@@ -139,8 +135,5 @@ const changesValue = ({ method }: Call): boolean => method === 'PUT' || method =
 const hasChange = (calls: Set<Call>): boolean => calls.values().some(changesValue);
 
 /** Of two writes of the same form, the later one leaves no trace of the earlier one, and has its result. */
-function hasSameForm(a: Call, b: Call): boolean {
-  return (
-    a.method === b.method && a.ttl === b.ttl && !a.verify === !b.verify && a.owner?.name === b.owner?.name
-  );
-}
+const hasSameForm = (a: Call, b: Call): boolean =>
+  a.method === b.method && a.ttl === b.ttl && !a.verify === !b.verify && a.owner?.name === b.owner?.name;

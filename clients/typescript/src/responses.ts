@@ -23,11 +23,7 @@ export interface KaskRequest {
   except?: string[];
 }
 
-export interface KaskResponse {
-  status: number;
-  headers: IncomingHttpHeaders;
-  body: Buffer;
-}
+export type KaskResponse = { status: number; headers: IncomingHttpHeaders; body: Buffer };
 
 const TYPES = 'https://www.mediawiki.org/wiki/Kask/errors/';
 /** Distinguishes an absent session from the other 404 responses, which are about paths. */
@@ -45,12 +41,8 @@ export function checkResponse({ method }: KaskRequest, response: KaskResponse): 
   if (status === 404 && problem === 'not_found' && detail === ABSENT && method !== 'PUT') return undefined;
 
   const message = `${method} failed with status ${status}${problem ? ` (${problem}): ${detail}` : ''}`;
-  const seconds = headers['retry-after'] ?? '';
-  const facts = {
-    status,
-    problem,
-    retryAfterMs: /^\d+$/.test(seconds) ? Number(seconds) * 1_000 : undefined,
-  };
+  const seconds = /^\d+$/.exec(headers['retry-after'] ?? '')?.[0];
+  const facts = { status, problem, retryAfterMs: seconds ? Number(seconds) * 1_000 : undefined };
   if (status === 408) throw new KaskUnavailable(message, false, facts);
   if (status >= 500) throw new KaskUnavailable(message, method !== 'GET', facts);
   if (status >= 400 && status !== 404) throw new KaskRefused(message, facts);

@@ -2,7 +2,7 @@ import { hash } from 'node:crypto';
 import { identify, isLogoutRecord } from './openid-connect.js';
 
 /** Where a session is stored, and what this process knows of its owner. */
-export type Place = { hashedKey: string; key: string; hasOwner?: boolean; hasSentOwner?: boolean };
+type Place = { hashedKey: string; key: string; hasOwner?: boolean; hasSentOwner?: boolean };
 
 const MAX_RECENT = 10_000;
 
@@ -29,9 +29,15 @@ export class SessionKeys {
   }
 
   /** Returns the place of a session that this process has used, by its object or else by its id. */
-  find(sid: string | undefined, session: object = {}): Place | undefined {
-    const [own, hashedKey] = [this.#bySession.get(identify('', session)[0]), sid && this.of(sid)[0]];
-    return !hashedKey || own?.hashedKey === hashedKey ? own : this.#recent.get(hashedKey);
+  find(sid: string, session: object = {}): Place | undefined {
+    const [own, [hashedKey]] = [this.#bySession.get(identify(sid, session)[0]), this.of(sid)];
+    return own?.hashedKey === hashedKey ? own : this.#recent.get(hashedKey);
+  }
+
+  /** Returns the key of an id or a session, or the possible keys if this process has not used it. */
+  narrow(session: string | object = {}): string[] {
+    const place = typeof session === 'string' ? this.find(session) : this.#bySession.get(session);
+    return place ? [place.key] : typeof session === 'string' ? this.of(session) : [];
   }
 
   /** Remembers the place of a session. A session that this process has not used counts as new. */

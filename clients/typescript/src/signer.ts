@@ -1,14 +1,11 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 
-/**
- * In a list of secrets, stands for values without a signature. A symbol, so that no missing variable can turn
- * signatures off.
- */
+/** One of the `Secrets`. A symbol, so that no missing variable can turn signatures off. */
 export const UNSIGNED = Symbol('unsigned');
 
 type Secret = string | typeof UNSIGNED;
 
-/** The first secret signs, and all are accepted. */
+/** In a list, the first secret signs, and all are accepted. `UNSIGNED` stands for no signature. */
 export type Secrets = string | readonly Secret[];
 
 const SCHEME = 'hmac-sha256.';

@@ -2,9 +2,6 @@ import { ClientRequest, type RequestOptions } from 'node:http';
 import { isUint8Array } from 'node:util/types';
 import type { KaskRequest } from './responses.js';
 
-/** A method of Node.js that gets the finished request line. Nothing fails if a release lacks it. */
-type StoreHeader = (...parts: unknown[]) => unknown;
-
 /**
  * Sends a request on the agent in `options`, and hides its session key from the rest of the process. Throws
  * for an invalid body.
@@ -33,9 +30,10 @@ export function startRequest(options: RequestOptions, call: KaskRequest): Client
   // Error trackers record the `path` of each request, so it has the key only until `end` has read it. Sentry
   // gets the request from node:diagnostics_channel, or by wrapping `_storeHeader`.
   const basePath = request.path;
-  const _storeHeader: StoreHeader = (...parts) => {
+  // Node.js passes the finished request line to this method. Nothing fails if a release lacks it.
+  const _storeHeader = (...parts: unknown[]): unknown => {
     request.path = basePath;
-    return (Reflect.get(ClientRequest.prototype, '_storeHeader') as StoreHeader).apply(request, parts);
+    return Reflect.apply(Reflect.get(ClientRequest.prototype, '_storeHeader') as () => void, request, parts);
   };
   try {
     return Object.assign(request, { path, _storeHeader }).end(body);

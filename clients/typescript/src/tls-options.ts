@@ -90,6 +90,4 @@ function faultOfKey(pem: string, passphrase?: string): string {
   return 'is encrypted, and passphrase does not decrypt it; a final line break counts as part of passphrase';
 }
 
-function invalid(cause: string): TypeError {
-  return new TypeError(`The option tls is invalid: ${cause}`);
-}
+const invalid = (cause: string): TypeError => new TypeError(`The option tls is invalid: ${cause}`);

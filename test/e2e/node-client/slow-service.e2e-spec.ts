@@ -23,7 +23,7 @@ beforeEach(() => {
     if (ms > leftMs) throw new KaskUnavailable('timeout', false);
     if (!status) applied.push(request);
     const headers = { 'content-type': 'application/octet-stream', 'kask-ttl': '60' };
-    const success = { GET: 200, PUT: 201, PATCH: 204, DELETE: 204 }[request.method];
+    const success = { GET: 200, PUT: 201, PATCH: 204, DELETE: 204, POST: 200 }[request.method];
     return { status: status ?? success, headers, body: Buffer.alloc(0) };
   });
 });
