@@ -41,6 +41,9 @@ it.each<[string, object]>([
   ['schema print --datacenter a=3 --datacenter b=2', { command: 'print', datacenter: { a: 3, b: 2 } }],
   ['namespace list', { command: 'list', config: DEFAULT }],
   ['namespace empty a --yes b', { command: 'empty', args: ['a', 'b'], yes: true }],
+  ['logout ada --prefix shop:', { command: 'logout', args: ['ada'], prefix: 'shop:' }],
+  ['logout --prefix= -- -ada', { command: 'logout', args: ['-ada'], prefix: '' }],
+  ['-config a.yaml logout -- -help', { command: 'logout', args: ['-help'], config: 'a.yaml' }],
 ])('parses "%s"', async (line, expected) => {
   expect(await parse(line)).toMatchObject({ ...expected, output: '' });
 });
@@ -73,6 +76,10 @@ it.each([
   ['namespace list --yes', /unknown option '--yes'/],
   ['namespace list a', /^kask: too many arguments.* but got 1\.\n\(see --help\)\n$/],
   ['top wiki:c0ffee a\nb', /^kask: too many arguments.* but got 2\.\n\(see --help\)\n$/],
+  ['logout', /missing required argument 'name'/],
+  ['logout Ada Lovelace', /^kask: too many arguments for 'logout'.* but got 2\.\n\(see --help\)\n$/],
+  ["logout -o'ha\nra", /^kask: unknown option; put -- before a name that begins with -\n\(see --help\)\n$/],
+  ['logout ada --prefx a', /^kask: unknown option; .*\n.*--prefix\?/],
   ['schema check --dry-run', /unknown option '--dry-run'/],
   ['--config', /argument missing/],
   ['--config=', /the path of a file/],

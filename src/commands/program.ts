@@ -51,6 +51,11 @@ function formatError(text: string): string {
   return text.replace(/^(error: too many arguments.*? but got \d+):.*/s, '$1.\n').replace(/^error:/, 'kask:');
 }
 
+/** Leaves an unknown option out of an error of Commander, because it may be a user's name. */
+function withoutOption(text: string): string {
+  return text.replace(/(?<=^error: unknown option) '.*'/s, '; put -- before a name that begins with -');
+}
+
 /**
  * Accepts the command lines of the Go service. Its options can have a single dash. The command for its image
  * begins with the path of the program, which is removed here, because our image already has the program as
@@ -58,7 +63,8 @@ function formatError(text: string): string {
  */
 export function normalizeArguments(given: string[]): string[] {
   const args = /^([^-].*\/|\/)?kask$/.test(given[0] ?? '') ? given.slice(1) : given;
-  return args.map((text) => text.replace(/^-(?=(config|check-config|hash-key|version|help)(=|$))/, '--'));
+  const goOption = /^-(?=(config|check-config|hash-key|version|help)(=|$))/;
+  return args.map((text, i) => (args.slice(0, i).includes('--') ? text : text.replace(goOption, '--')));
 }
 
 /**
@@ -110,6 +116,15 @@ function addOperatorCommands(program: Command, run: Run): void {
     .command('doctor')
     .description('check the service, certificates and storage, and print how to correct faults')
     .action(() => run(async (context) => (await import('./doctor.js')).run(context)));
+  program
+    .command('logout')
+    .description('end all sessions of one user, in all datacenters (see docs/run/log-out.md)')
+    .argument('<name>', 'the owner, as the application names it; put -- before a name that begins with -')
+    .option('--prefix <prefix>', 'only in the application with exactly this key prefix (default: in all)')
+    .configureOutput({ outputError: (text, write) => write(formatError(withoutOption(text))) })
+    .action((owner: string, { prefix }: { prefix?: string }) =>
+      run(async (context) => (await import('./logout.js')).run(context, { owner, prefix })),
+    );
 }
 
 function addSchemaCommands(program: Command, run: Run): void {

@@ -6,7 +6,7 @@ import type { Ownership } from '../owners/owner-index.js';
 import type { OwnerQuery } from '../owners/owners.service.js';
 import { requireSession } from './session-param.decorator.js';
 
-const MAX_OWNER_BYTES = 1024;
+export const MAX_OWNER_BYTES = 1024;
 
 const NOT_BOOLEAN = new ProblemException('bad_request', 'Kask-Final must be true or false');
 const LONG_OWNER = new ProblemException('bad_request', `Kask-Owner is longer than ${MAX_OWNER_BYTES} bytes`);

@@ -117,10 +117,10 @@ describe('the embedded store, when other programs change its files', () => {
     const kask = await store.start({}, { under });
     expect(await put(kask, 'user', 'value')).toBe(201);
     await kask.kill();
-    expect(modes()).toEqual([0o600, 0o600, 0o600]);
+    expect(modes()).toEqual([0o600, 0o600, 0o600, 0o600]);
     for (const name of ['sessions.db', 'sessions.db-wal']) chmodSync(at(name), 0o644);
     await store.start({}, { under });
-    expect(modes()).toEqual([0o600, 0o600, 0o600]);
+    expect(modes()).toEqual([0o600, 0o600, 0o600, 0o600]);
   });
 
   it.each([
