@@ -57,7 +57,7 @@ export const BEHIND_SCENARIOS: Scenario[] = [
       const failures = failuresIn(await users.visit(OUTAGE, 'codfw, in the outage'));
       // Only logouts need the lost datacenter.
       expect(failures.filter((failure) => !/^DELETE 50[34]/.test(failure))).toEqual([]);
-      // Only the hints have the logouts now.
+      // Only the journal and the hints have the logouts now.
       await services.codfw.startAnew();
       await testbed.restart(eqiad);
       await testbed.untilHealthy();

@@ -38,7 +38,7 @@ export class ServicePool {
     this.ready.delete(kask);
   }
 
-  /** Ends all processes as a power failure does. Their pending deletes are lost. */
+  /** Ends all processes as a power failure does. Only their recorded deletes stay pending. */
   async crash(): Promise<void> {
     const crashed = this.processes.splice(0);
     this.stopped.push(...crashed);

@@ -142,21 +142,18 @@ describe('a logout while the other datacenter is down', () => {
     expect(messages.at(-1)).toMatchObject({ msg: 'no delete is pending any more' });
   });
 
-  it('is logged if the service stops before that', async () => {
+  it('is tried a last time if the service stops before that, which logs no error', async () => {
     await there.stop();
     expect(await post('left')).toBe(201);
     await cluster.kill(codfw);
     await expectPending('left');
+    const earlier = here.logs().length;
     expect(await here.stop()).toBe(0);
-    expect(
-      here
-        .logs()
-        .filter((line) => !('state' in line))
-        .slice(-2),
-    ).toMatchObject([
-      { level: 'WARNING', msg: 'trying pending deletes a last time', pending: 1 },
-      { level: 'ERROR', msg: 'ending with deletes that not every datacenter has acknowledged', pending: 1 },
-    ]);
+    const lines = here.logs().slice(earlier);
+    expect(lines).toContainEqual(
+      expect.objectContaining({ level: 'WARNING', msg: 'trying pending deletes a last time', pending: 1 }),
+    );
+    expect(lines.filter(({ level }) => level === 'ERROR')).toEqual([]);
   });
 
   it('is tried a last time even if a client stalls during the shutdown', async () => {
@@ -171,7 +168,7 @@ describe('a logout while the other datacenter is down', () => {
     expect(here.logs().map(({ msg }) => msg)).toContain('trying pending deletes a last time');
   });
 
-  it('reaches the other datacenter by hints if the service has stopped', async () => {
+  it('reaches the other datacenter after the service has stopped', async () => {
     await cluster.restart(codfw);
     there = await start(codfw);
     await eventually(async () => expect(await get(there, 'left')).toBe(404), 60_000);

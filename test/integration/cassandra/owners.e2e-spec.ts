@@ -1,0 +1,117 @@
+import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { ownerContract } from '../../contract/owner-contract.js';
+import { withClient } from '../../harness/cassandra/node-client.js';
+import type { MetadataOption } from '../../harness/cassandra/cluster.js';
+import {
+  sharedCassandra,
+  type TestKeyspace,
+  uniqueKeyspace,
+} from '../../harness/cassandra/shared-cluster.js';
+import { send } from '../../harness/http/lock-client.js';
+import { OwnerClient } from '../../harness/http/owner-client.js';
+import { KaskProcess } from '../../harness/service/kask.js';
+import { untilReady } from '../../harness/service/readiness.js';
+import { KeyFileWriter } from '../../harness/storage/key-file-writer.js';
+import { temporaryDirectory } from '../../harness/system/temporary-directory.js';
+
+jest.setTimeout(120_000);
+
+/** A process reads the journal of pending deletes three times within this time after its start. */
+const THREE_READS_MS = 12_000;
+
+const { hosts, port, datacenter } = sharedCassandra();
+const key_file = path.join(temporaryDirectory(), 'keys');
+new KeyFileWriter().write(key_file, ['value a', 'row a']);
+
+let keyspace: TestKeyspace;
+let a: KaskProcess, b: KaskProcess;
+
+async function start(settings = {}): Promise<KaskProcess> {
+  const cassandra = { hosts, port, local_dc: datacenter, keyspace: keyspace.name };
+  // The node is shared with other suites, and can be slow.
+  const kask = await KaskProcess.start({ request_timeout_ms: 12_000, ...settings, cassandra });
+  await untilReady(kask);
+  return kask;
+}
+
+function useKeyspace(options?: MetadataOption): void {
+  beforeAll(async () => (keyspace = await uniqueKeyspace(['values', 'old'], options)));
+  afterAll(async () => {
+    await KaskProcess.killAll();
+    await keyspace?.drop();
+  });
+}
+
+/** Resolves with all columns of the metadata table as one text. */
+async function readMetadata(): Promise<string> {
+  const cql = `SELECT key, item, value FROM ${keyspace.name}.kask_metadata`;
+  const access = { authentication: false };
+  const { rows } = await withClient(hosts[0]!, access, (client) => client.execute(cql), port);
+  return rows.map((row) => row.values().join()).join();
+}
+
+describe('two processes', () => {
+  useKeyspace();
+  beforeAll(async () => ([a, b] = await Promise.all([start(), start()])));
+  ownerContract(() => [a, b]);
+
+  it("store a session's key in the metadata table, but not the owner's name", async () => {
+    const alice = new OwnerClient();
+    const key = await alice.logIn(a);
+    const stored = await readMetadata();
+    expect([stored.includes(key), stored.includes(alice.owner)]).toEqual([true, false]);
+  });
+});
+
+describe('two processes in a move to an encrypted table', () => {
+  useKeyspace();
+  beforeAll(async () => {
+    const until = new Date(Date.now() - 3_600_000).toISOString();
+    const settings = { encryption: { key_file }, previous: { table: 'old', key_file: 'none', until } };
+    [a, b] = await Promise.all([start(settings), start(settings)]);
+  });
+  ownerContract(() => [a, b]);
+
+  it("store neither a session's key nor the owner's name in the metadata table", async () => {
+    const alice = new OwnerClient();
+    const key = await alice.logIn(a);
+    await alice.renew(b, key);
+    const stored = await readMetadata();
+    expect(['owner:', key, alice.owner].filter((text) => stored.includes(text))).toEqual(['owner:']);
+  });
+});
+
+describe('without the metadata table', () => {
+  useKeyspace({ metadata: false });
+  beforeAll(async () => (a = await start()));
+
+  it('the reads of the journal cause no log line, and the process stays ready', async () => {
+    await send(a, 'key');
+    const earlier = a.logs().length;
+    await sleep(THREE_READS_MS);
+    const lines = a.logs().slice(earlier);
+    expect(lines.filter((line) => !('state' in line))).toEqual([]);
+    expect(a.stdout).not.toContain('kask_metadata');
+    await a.http.get('/healthz/ready').expect(200);
+  });
+
+  it('a request with an owner fails with table_missing, and stores no session', async () => {
+    const alice = new OwnerClient();
+    const key = alice.newKey();
+    for (const answer of [alice.put(a, key), alice.renew(a, key), alice.list(a), alice.end(a)])
+      expect(await answer).toMatchObject({
+        status: 503,
+        problem: 'table_missing',
+        body: expect.stringContaining('kask schema apply'),
+      });
+    expect((await send(a, key)).status).toBe(404);
+  });
+
+  it('requests without an owner work', async () => {
+    const statuses = [];
+    for (const request of [{ method: 'PUT', body: 'x' }, {}, { method: 'PATCH' }, { method: 'DELETE' }])
+      statuses.push((await send(a, 'key', request)).status);
+    expect(statuses).toEqual([201, 200, 204, 204]);
+  });
+});
