@@ -11,7 +11,8 @@ use Kask\KaskSessionHandler;
 require __DIR__ . '/../autoload.php';
 
 $kask = new KaskClient(getenv('KASK_URL') ?: 'http://127.0.0.1:8080/sessions/v1/');
-(new KaskSessionHandler($kask, 'example:', getenv('SESSION_SECRET')))->register();
+$sessions = new KaskSessionHandler($kask, 'example:', getenv('SESSION_SECRET'), user: fn (array $session) => $session['name'] ?? null);
+$sessions->register();
 
 try {
     session_start(['cookie_httponly' => true, 'cookie_samesite' => 'Lax', 'gc_maxlifetime' => 3600]);
@@ -19,6 +20,9 @@ try {
         // A new id: an attacker may know the old one.
         session_regenerate_id(true);
         $_SESSION['name'] = $_POST['name'];
+    }
+    if (isset($_POST['logout-others'], $_SESSION['name'])) {
+        $ended = $sessions->destroySessionsOf($_SESSION['name'], except: session_id());
     }
     if (isset($_POST['logout'])) {
         session_destroy();
@@ -39,6 +43,10 @@ try {
 <?php if (isset($_SESSION['name'])) : ?>
     <p>You are <?= htmlspecialchars($_SESSION['name']) ?>.</p>
     <button name="logout">Log out</button>
+    <button name="logout-others">Log out my other devices</button>
+    <?php if (isset($ended)) : ?>
+        <p role="status">Devices logged out: <?= $ended ?>.</p>
+    <?php endif ?>
 <?php else : ?>
     <label>Name <input name="name" required></label>
     <button>Log in</button>

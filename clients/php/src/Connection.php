@@ -42,7 +42,7 @@ final class Connection
     }
 
     /**
-     * @param array<string, string> $headers
+     * @param array<string, ?string> $headers
      * @param int $deadlineMs as returned by nowMs()
      * @param int $connectTimeoutMs for the TCP and TLS handshakes together; the deadline also ends them
      */

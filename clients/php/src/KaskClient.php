@@ -17,6 +17,8 @@ final class KaskClient
     private const SUCCESS = ['GET' => 200, 'PUT' => 201, 'POST' => 204, 'PATCH' => 204, 'DELETE' => 204];
     /** Kask waits about a second for a lock before it responds. */
     private const MIN_LOCK_TIMEOUT_MS = 2_000;
+    /** In an outage, Kask waits for each datacenter before it responds about the sessions of a user. */
+    private const MIN_OWNER_TIMEOUT_MS = 30_000;
     /** Pause before a retry, unless Kask sends Retry-After. The jitter keeps clients from retrying at the same time. */
     private const PAUSE_MS = 50;
     private const JITTER_MS = 200;
@@ -69,21 +71,26 @@ final class KaskClient
     }
 
     /** Has no effect if the key is closed. Kask shortens the TTL to its `max_ttl`. Returns false only for a lost lock. */
-    public function set(#[SensitiveParameter] string $key, #[SensitiveParameter] string $value, int $ttlSeconds, ?Token $token = null): bool
-    {
-        $headers = ['Kask-TTL' => "$ttlSeconds", 'Content-Type' => 'application/octet-stream'];
+    public function set(
+        #[SensitiveParameter] string $key,
+        #[SensitiveParameter] string $value,
+        int $ttlSeconds,
+        ?Token $token = null,
+        #[SensitiveParameter] array $ownerHeaders = [],
+    ): bool {
+        $headers = ['Kask-TTL' => "$ttlSeconds", 'Content-Type' => 'application/octet-stream'] + $ownerHeaders;
         $response = $this->request('PUT', $key, $headers, $value, $token);
         $this->warnIfShortened($ttlSeconds, $response->ttlSeconds());
         return $response->status !== 409;
     }
 
     /** Renews the TTL. Returns false for an absent session. */
-    public function touch(#[SensitiveParameter] string $key, int $ttlSeconds, ?Token $token = null): bool
+    public function touch(#[SensitiveParameter] string $key, int $ttlSeconds, ?Token $token = null, #[SensitiveParameter] array $ownerHeaders = []): bool
     {
         if (self::isMalformed($key)) {
             return false;
         }
-        $response = $this->request('PATCH', $key, ['Kask-TTL' => "$ttlSeconds"], token: $token);
+        $response = $this->request('PATCH', $key, ['Kask-TTL' => "$ttlSeconds"] + $ownerHeaders, token: $token);
         $this->warnIfShortened($ttlSeconds, $response->ttlSeconds());
         return $response->status !== 404;
     }
@@ -98,6 +105,30 @@ final class KaskClient
     public function delete(#[SensitiveParameter] string $key, bool $final = false, ?Token $token = null): bool
     {
         return self::isMalformed($key) || $this->request('DELETE', $key, $final ? ['Kask-Final' => 'true'] : [], token: $token)->status !== 202;
+    }
+
+    /**
+     * @internal
+     * @return list<string> the keys of the owner's live sessions
+     */
+    public function keysOf(#[SensitiveParameter] string $owner, string $prefix): array
+    {
+        $sessions = $this->requestForOwner('/list', $owner, $prefix)->member('sessions');
+        return is_array($sessions) ? array_column($sessions, 'key') : throw new KaskProtocolError('The response lists no sessions', 200);
+    }
+
+    /** @internal Returns the number of live sessions that Kask has ended. */
+    public function endSessionsOf(#[SensitiveParameter] string $owner, string $prefix, #[SensitiveParameter] ?string $exceptKey): int
+    {
+        $except = $exceptKey === null ? [] : ['Kask-Except' => rawurlencode($exceptKey)];
+        $ended = $this->requestForOwner('/end', $owner, $prefix, $except)->member('ended');
+        return is_int($ended) ? $ended : throw new KaskProtocolError('The response does not confirm the end of the sessions', 200);
+    }
+
+    private function requestForOwner(string $route, #[SensitiveParameter] string $owner, string $prefix, #[SensitiveParameter] array $headers = []): Response
+    {
+        $headers += ['Kask-Owner' => rawurlencode($owner), 'Content-Length' => '0'];
+        return $this->request('POST', "$prefix*", $headers, route: $route, timeoutMs: max($this->timeoutMs, self::MIN_OWNER_TIMEOUT_MS));
     }
 
     /** Kask refuses a key that is too long, has a NUL or is not UTF-8. It may come from a cookie, and has no session. */
@@ -137,7 +168,7 @@ final class KaskClient
             $connectTimeoutMs = $method === 'DELETE' && $try === self::TRIES ? $this->timeoutMs : self::CONNECT_TIMEOUT_MS;
             try {
                 $response = $this->connection->send($method, rawurlencode($key) . $route, $headers, $value, $deadlineMs, $connectTimeoutMs);
-                return self::check($method, $response);
+                return self::check($method, $response, isForOwner: $route === '/list' || $route === '/end');
             } catch (KaskUnavailable $unavailable) {
                 $isSafe = $isRepeatable || !$unavailable->outcomeUnknown;
                 $waitMs = ($unavailable->retryAfterMs ?? self::PAUSE_MS) + random_int(0, self::JITTER_MS);
@@ -149,14 +180,14 @@ final class KaskClient
         }
     }
 
-    private static function check(string $method, #[SensitiveParameter] Response $response): Response
+    private static function check(string $method, #[SensitiveParameter] Response $response, bool $isForOwner): Response
     {
         $status = $response->status;
-        // The client sends POST only for locks.
+        // The client sends POST only for locks and owners, and can repeat it.
         $isRead = $method === 'GET' || $method === 'POST';
         // A proxy may answer 200 with a login page.
         $isValue = ($response->headers['content-type'] ?? '') === 'application/octet-stream';
-        if ($status === 200 ? $isRead && $isValue : $status === self::SUCCESS[$method]) {
+        if ($status === 200 ? $isForOwner || $isRead && $isValue : $status === self::SUCCESS[$method]) {
             return $response;
         }
         $problem = $response->problem();
@@ -166,6 +197,7 @@ final class KaskClient
             return $response;
         }
         $message = "$method failed with status $status" . ($problem === null ? '' : " ($problem)") . match (true) {
+            $status === 404 && $isForOwner => ". Upgrade Kask. Check that the URL ends with Kask's base_uri",
             $status === 404 && $method === 'POST' => ". Upgrade Kask, or pass `lock: false`. Check that the URL ends with Kask's base_uri",
             $status === 404 => ". Check that the URL ends with Kask's base_uri",
             $problem === 'table_missing' => '. Run `kask schema apply`, and grant Kask access to its new table',

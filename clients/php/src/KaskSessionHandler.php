@@ -4,6 +4,7 @@ declare(strict_types=1);
 
 namespace Kask;
 
+use Closure;
 use LogicException;
 use SensitiveParameter;
 use SessionHandlerInterface;
@@ -28,11 +29,12 @@ final class KaskSessionHandler implements
      */
     private const CLASSES = [
         Exchange::class, ForkDetector::class, HandlerWatch::class, KaskNotStored::class, KaskProtocolError::class,
-        KaskRefused::class, KaskUnavailable::class, Response::class, SessionCopy::class, SessionLock::class,
-        SignedSession::class, StoredSession::class,
+        KaskRefused::class, KaskUnavailable::class, ListedSession::class, Owner::class, Response::class,
+        SessionCopy::class, SessionLock::class, SignedSession::class, StoredSession::class,
     ];
 
     private readonly Signer $signer;
+    private readonly ?Closure $user;
     /** Between open() and read(). */
     private bool $isOpening = false;
     /** The id that create_sid() has returned since open(). */
@@ -53,6 +55,8 @@ final class KaskSessionHandler implements
      * @param bool $lock whether to lock a session that PHP starts. Without a lock, the last write wins
      * @param int $leaseSeconds from 3 to 3600; a lock ends after this time, even if its page is still running
      * @param ?int $lockWaitSeconds how long a page waits for a lock; by default five seconds longer than the lease
+     * @param ?callable(array, string): (string|int|null) $user returns the user of a session, from its arguments alone:
+     *     `$_SESSION`, or [] for a session that PHP has not started, such as Laravel's, and the serialized data
      */
     public function __construct(
         private readonly KaskClient $kask,
@@ -63,11 +67,13 @@ final class KaskSessionHandler implements
         private readonly bool $lock = true,
         private readonly int $leaseSeconds = 30,
         private readonly ?int $lockWaitSeconds = null,
+        ?callable $user = null,
     ) {
         if ($leaseSeconds < 3 || $leaseSeconds > 3_600 || ($lockWaitSeconds ?? 0) < 0) {
             throw new ValueError('The option leaseSeconds must be from 3 to 3600, and lockWaitSeconds at least 0');
         }
         $this->signer = new Signer($secret);
+        $this->user = $user === null ? null : $user(...);
         array_map(class_exists(...), self::CLASSES);
     }
 
@@ -125,6 +131,7 @@ final class KaskSessionHandler implements
         }
         // The next lock, or close(), releases the lock of a rejected id.
         [$this->checked, $this->failure] = [$this->newCopy($id), null];
+        $this->checked->owner->isFinal = true;
         try {
             $exists = $this->newId !== $id && $this->load($this->checked) !== null;
             // The page before may have replaced the id at a login. A new cookie would overwrite the one of that login.
@@ -155,7 +162,7 @@ final class KaskSessionHandler implements
     {
         $copy = $this->copyOf($id) ?? $this->newCopy($id);
         try {
-            SessionCopy::isEmpty($data) ? $copy->keepEmpty($data) : $copy->stored->renew();
+            SessionCopy::isEmpty($data) ? $copy->keepEmpty($data) : $copy->renew($data);
             return true;
         } catch (KaskException) {
             // The session has not expired yet. After `false`, PHP logs a warning.
@@ -197,6 +204,50 @@ final class KaskSessionHandler implements
         return 0;
     }
 
+    /**
+     * @return list<ListedSession> the user's live sessions
+     * @throws KaskException
+     */
+    public function sessionsOf(#[SensitiveParameter] string|int $user): array
+    {
+        $sessions = [];
+        foreach ($this->kask->keysOf($this->nameOf($user), $this->prefix) as $key) {
+            $stored = $this->kask->get($key);
+            $data = $stored === null ? null : $this->signer->verify($key, $stored->value)[0] ?? null;
+            if (!SessionCopy::isEmpty($data)) {
+                $sessions[] = new ListedSession($this->handleOf($key), $data, $stored->ttlSeconds);
+            }
+        }
+        return $sessions;
+    }
+
+    /**
+     * Ends the user's sessions in all datacenters, and returns their number.
+     *
+     * @param ?string $except the id of a session that stays
+     * @throws KaskException if sessions may be left. The call is safe to repeat
+     */
+    public function destroySessionsOf(#[SensitiveParameter] string|int $user, #[SensitiveParameter] ?string $except = null): int
+    {
+        return $this->kask->endSessionsOf($this->nameOf($user), $this->prefix, $except === null ? null : $this->keyOf($except));
+    }
+
+    /**
+     * Ends one listed session. Returns false if the user has no session with this handle, which may come from a form.
+     *
+     * @throws KaskException if Kask does not confirm the delete
+     */
+    public function destroySessionOf(#[SensitiveParameter] string|int $user, string $handle): bool
+    {
+        foreach ($this->kask->keysOf($this->nameOf($user), $this->prefix) as $key) {
+            if ($this->handleOf($key) === $handle) {
+                $this->kask->delete($key, final: $this->started?->owner->isFinal ?? false);
+                return true;
+            }
+        }
+        return false;
+    }
+
     /** Hides ids and values in error pages and var_dump(). */
     public function __debugInfo(): array
     {
@@ -219,12 +270,16 @@ final class KaskSessionHandler implements
             throw $this->failure;
         }
         // Only session_regenerate_id() reads an id that validateId() has rejected. Without strict mode, any new id counts.
-        if ($old !== null && !$copy->hasEnded && ($isChecked ? $copy->base === null : $this->newId === $id && !$isStrict)) {
+        $replacesOld = $old !== null && !$copy->hasEnded && ($isChecked ? $copy->base === null : $this->newId === $id && !$isStrict);
+        if ($replacesOld) {
             $copy->inheritFrom($old, readsAgain: $isChecked);
         }
         $value = $isChecked && $this->newId !== $id ? $copy->base : $this->load($copy);
         // A wrapper may not call create_sid(). Strict mode reads a cookie's absent session only if it lacks validateId() too.
         $copy->isUnused = $value === null && $isStrict && ($isChecked || ($_COOKIE[session_name()] ?? null) !== $id);
+        if ($replacesOld) {
+            $copy->reserveForUserOf($old);
+        }
         $copy->stored->lock->isLeftToPhp = true;
         return $copy;
     }
@@ -277,10 +332,30 @@ final class KaskSessionHandler implements
 
     private function newCopy(#[SensitiveParameter] string $id): SessionCopy
     {
-        // Proxies log URLs, so the key hides the cookie. The hash has no secret, so that a new secret moves no session.
-        $key = $this->prefix . hash('sha256', $id);
+        $key = $this->keyOf($id);
         $lock = new SessionLock($this->kask, $key, $this->leaseSeconds, $this->lockWaitSeconds ?? $this->leaseSeconds + 5);
-        return new SessionCopy($id, new SignedSession($this->kask, $key, $this->signer, $this->ttlSeconds, $lock));
+        $stored = new SignedSession($this->kask, $key, $this->signer, $this->ttlSeconds, $lock);
+        return new SessionCopy($id, $stored, new Owner($this->user, $this->prefix, $id));
+    }
+
+    /** Proxies log URLs, so the key hides the cookie. The hash has no secret, so that a new secret moves no session. */
+    private function keyOf(#[SensitiveParameter] string $id): string
+    {
+        return $this->prefix . hash('sha256', $id);
+    }
+
+    /** A handle goes into pages and URLs, so it hides the key. ListedSession::hasId() computes it from an id. */
+    private function handleOf(#[SensitiveParameter] string $key): string
+    {
+        return hash('sha256', substr($key, strlen($this->prefix)));
+    }
+
+    private function nameOf(#[SensitiveParameter] string|int $user): string
+    {
+        if ($this->user === null) {
+            throw new LogicException('Kask knows the sessions of a user only if KaskSessionHandler has the option user');
+        }
+        return $user === '' ? throw new ValueError('The user is empty') : "$user";
     }
 
     private static function isActive(#[SensitiveParameter] string $id): bool

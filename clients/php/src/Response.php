@@ -56,7 +56,8 @@ final readonly class Response
         return preg_match('/^\d{1,9}$/D', $seconds) ? (int) $seconds : null;
     }
 
-    private function member(string $name): mixed
+    /** Returns a member of a JSON body, or null. */
+    public function member(string $name): mixed
     {
         return json_decode($this->body, true)[$name] ?? null;
     }

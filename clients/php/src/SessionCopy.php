@@ -28,9 +28,14 @@ final class SessionCopy
     private bool $isLoggedOut = false;
     /** Whether the page has lost its lock, and another page has changed the session. */
     private bool $isOutdated = false;
+    /** Whether reserveForUserOf() has stored an empty session. */
+    private bool $isReserved = false;
 
-    public function __construct(#[SensitiveParameter] public readonly string $id, public readonly SignedSession $stored)
-    {
+    public function __construct(
+        #[SensitiveParameter] public readonly string $id,
+        public readonly SignedSession $stored,
+        public readonly Owner $owner,
+    ) {
     }
 
     public static function isEmpty(#[SensitiveParameter] ?string $session): bool
@@ -49,6 +54,22 @@ final class SessionCopy
             $this->keepEmpty($data);
         } else {
             $this->clear($data);
+        }
+    }
+
+    /** Returns false if the session is absent. */
+    public function renew(#[SensitiveParameter] string $data): bool
+    {
+        $headers = $this->owner->headers($this->userOf($data));
+        if ($headers === [] || $this->usesLock || $this->base === null) {
+            return $this->stored->renew($headers);
+        }
+        try {
+            // Another page may have changed the user. Its write has then renewed the session.
+            $current = $this->stored->hasOldSignature ? $this->stored->lockAndLoad() : $this->stored->load();
+            return $current === $this->base ? $this->stored->renew($headers) : $current !== null;
+        } finally {
+            $this->stored->lock->release();
         }
     }
 
@@ -72,7 +93,9 @@ final class SessionCopy
     public function checkBeforeDelete(): void
     {
         try {
-            $current = self::isEmpty($this->base) ? $this->base : $this->stored->load(self::CHECK_BEFORE_DELETE_MS);
+            $current = self::isEmpty($this->base) && !$this->isReserved
+                ? $this->base
+                : $this->stored->load(self::CHECK_BEFORE_DELETE_MS);
             // Restores a session that has only expired. After a logout, Kask ignores a write by the lock's holder.
             if ($current === null && $this->usesLock && $this->stored->expiresSoon() && $this->write("$this->base")) {
                 $current = $this->stored->load(self::CHECK_BEFORE_DELETE_MS);
@@ -94,19 +117,34 @@ final class SessionCopy
         [$this->isLoggedOut, $this->isOutdated] = [$old->isLoggedOut, $old->isOutdated];
     }
 
+    /** Names the owner of a new id at once. Otherwise Kask could not end the session until the page has saved it. */
+    public function reserveForUserOf(#[SensitiveParameter] self $old): void
+    {
+        $user = $this->isLoggedOut || $this->isOutdated ? '' : $this->userOf("$old->base");
+        if ($user !== '') {
+            $this->stored->reserve($this->owner->headers($user));
+            [$this->base, $this->isUnused, $this->isUnknown, $this->isReserved] = ['', false, true, true];
+        }
+    }
+
     private function saveData(#[SensitiveParameter] string $data): void
     {
         $mayHaveExpired = $this->stored->lock->isHeld() && $this->stored->expiresSoon();
         if ($data === $this->base && !$this->isUnknown && !$mayHaveExpired) {
-            $this->isLoggedOut = !$this->stored->renew() || $this->isLoggedOut;
+            $this->isLoggedOut = !$this->renew($data) || $this->isLoggedOut;
             return;
         }
+        $current = $this->base;
         if (!$this->usesLock && !$this->isUnused) {
-            $this->compareWith($this->stored->load(), mustMatch: false);
+            // With the lock, a delete between this read and the write wins, even if it leaves the key open.
+            $current = $this->userOf($data) === '' ? $this->stored->load() : $this->stored->lockAndLoad();
+            $this->compareWith($current, mustMatch: false);
         }
         if ($this->isLoggedOut) {
+            $this->stored->lock->release();
             return;
         }
+        $this->isUnknown = $this->isUnknown || $current !== $this->base;
         $mayBeClosed = $this->base === null && !$this->isUnused;
         if (!$this->isOutdated && !$this->write($data)) {
             // A page that has lost its lock can take another turn, if the session is still what it has read.
@@ -142,8 +180,11 @@ final class SessionCopy
     /** Returns false, and writes nothing, if the page has lost its lock. */
     private function write(#[SensitiveParameter] string $data): bool
     {
+        $user = $this->userOf($data);
+        $headers = $this->owner->headers($user, removesOwner: $user === '' && $this->mayHaveOwner());
         [$this->isUnused, $this->isUnknown] = [false, true];
-        if (($this->usesLock && !$this->stored->lock->isHeld()) || !($this->hasEnded || $this->stored->store($data))) {
+        $hasLostLock = $this->usesLock && !$this->stored->lock->isHeld();
+        if ($hasLostLock || !($this->hasEnded || $this->stored->store($data, $headers))) {
             return false;
         }
         [$this->base, $this->isUnknown] = [$data, false];
@@ -153,7 +194,28 @@ final class SessionCopy
     private function compareWith(#[SensitiveParameter] ?string $current, bool $mustMatch): void
     {
         $isEnded = $current === null ? $this->base !== null : self::isEmpty($current) && !self::isEmpty($this->base);
-        $this->isLoggedOut = $this->isLoggedOut || $isEnded;
+        // After a delete, Laravel's next page stores a session without a user under the same id.
+        $user = $current === $this->base ? '' : $this->owner->ofStored("$this->base") ?? '';
+        $hasLostUser = $user !== '' && $user !== $this->userOf("$current");
+        $this->isLoggedOut = $this->isLoggedOut || $isEnded || $hasLostUser;
         $this->isOutdated = $this->isOutdated || ($mustMatch && $current !== $this->base);
+    }
+
+    /** The key of an absent session keeps its owner, and Laravel reuses it for the next visitor of that browser. */
+    private function mayHaveOwner(): bool
+    {
+        return !$this->isUnused
+            && ($this->isUnknown || $this->base === null || $this->owner->ofStored($this->base) !== '');
+    }
+
+    private function userOf(#[SensitiveParameter] string $data): string
+    {
+        try {
+            return $this->owner->of($data);
+        } catch (KaskNotStored $failure) {
+            // PHP calls no close() after an exception.
+            $this->stored->lock->release();
+            throw $failure;
+        }
     }
 }

@@ -18,9 +18,10 @@ final class SignedSession
 
     /** Whether the session existed when the page began to wait for the lock. Null if it has not waited. */
     public ?bool $existedAtArrival = null;
+    /** Whether a renewal may need a write. */
+    public bool $hasOldSignature = false;
     /** The TTL that was left when the session was last found. 0 means no expiry. */
     private int $ttlLeftSeconds = 0;
-    private bool $hasOldSignature = false;
 
     public function __construct(
         private readonly KaskClient $kask,
@@ -43,26 +44,46 @@ final class SignedSession
         return $this->verify($this->lock->acquire($isNew, fn () => $this->existedAtArrival ??= $this->load() !== null));
     }
 
-    /** Returns false, and stores nothing, if the page has lost its lock. */
-    public function store(#[SensitiveParameter] string $data): bool
+    /**
+     * Returns false, and stores nothing, if the page has lost its lock.
+     *
+     * @param array<string, ?string> $ownerHeaders
+     */
+    public function store(#[SensitiveParameter] string $data, #[SensitiveParameter] array $ownerHeaders): bool
     {
+        $value = $this->signer->sign($this->key, $data);
         return $this->lock->releaseWith(fn ($token) =>
-            $this->kask->set($this->key, $this->signer->sign($this->key, $data), $this->lifetimeSeconds(), $token));
+            $this->kask->set($this->key, $value, $this->lifetimeSeconds(), $token, $ownerHeaders));
     }
 
-    /** Returns false if the session is absent. */
-    public function renew(): bool
+    /**
+     * Stores an empty session, and keeps the lock.
+     *
+     * @param array<string, ?string> $ownerHeaders
+     */
+    public function reserve(#[SensitiveParameter] array $ownerHeaders): void
+    {
+        $value = $this->signer->sign($this->key, '');
+        $this->kask->set($this->key, $value, $this->lifetimeSeconds(), ownerHeaders: $ownerHeaders);
+    }
+
+    /**
+     * Returns false if the session is absent.
+     *
+     * @param array<string, ?string> $ownerHeaders
+     */
+    public function renew(#[SensitiveParameter] array $ownerHeaders = []): bool
     {
         try {
             if (!$this->hasOldSignature) {
                 return $this->lock->releaseWith(fn ($token) =>
-                    $this->kask->touch($this->key, $this->lifetimeSeconds(), $token));
+                    $this->kask->touch($this->key, $this->lifetimeSeconds(), $token, $ownerHeaders));
             }
             // A new signature needs a write. Without a lock, a second read makes it unlikely to overwrite a change.
             [$ttlAtStartSeconds, $value] = [$this->ttlLeftSeconds, $this->load()];
             // Without this limit, servers that differ in their first secret would write the session on every page.
             if ($value !== null && $ttlAtStartSeconds <= self::SIGN_AGAIN_BELOW * $this->lifetimeSeconds()) {
-                $this->store($value);
+                $this->store($value, $ownerHeaders);
             }
             return $value !== null;
         } catch (KaskRefused $refusal) {

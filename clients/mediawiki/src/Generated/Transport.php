@@ -128,12 +128,12 @@ final class Transport
      * Sends one request. If a reused connection ends without a response, curl sends it again on a new one, unless
      * `$options` prevent that.
      *
-     * @param array<string, string> $headers
+     * @param array<string, ?string> $headers null sends an empty header
      * @param array<int, mixed> $options of curl, for the method, the body and the timeouts; they override the defaults
      */
     public function send(
         #[SensitiveParameter] string $url,
-        array $headers,
+        #[SensitiveParameter] array $headers,
         #[SensitiveParameter] array $options,
     ): Exchange {
         $this->dropConnectionAfterFork();
@@ -148,7 +148,8 @@ final class Transport
         }
         $lines = ['Expect:'];
         foreach ($headers as $name => $content) {
-            $lines[] = "$name: $content";
+            // curl drops a header that has nothing after its colon.
+            $lines[] = $content === null ? "$name;" : "$name: $content";
         }
         curl_setopt_array($curl, $options + $this->options + [CURLOPT_URL => $url, CURLOPT_HTTPHEADER => $lines]);
         $message = curl_exec($curl);
