@@ -48,6 +48,8 @@ type Found = (error: unknown, session?: SessionData | null) => void;
 const RENEWAL_MARGIN_SECONDS = 3;
 /** Kask shortens this TTL to its `max_ttl`. */
 const LONGEST_TTL_SECONDS = 20 * 365 * 86_400;
+const PARALLEL_READS = 32;
+const handleOf = (key: string): string => hash('sha256', key);
 
 /**
  * Stores sessions of express-session in Kask. Errors are passed to the callback, and express-session then
@@ -136,8 +138,8 @@ export class KaskStore extends Store {
 
   /** Returns the live sessions of a user. Like the next two methods, it needs the option `user`. */
   async sessionsOf(user: User, { current }: { current?: Current } = {}): Promise<ListedSession[]> {
-    const [sessions, own] = [await this.#list(user), this.#keys.narrow(current)];
-    return sessions.map(({ key, handle, session }) => ({ handle, session, isCurrent: own.includes(key) }));
+    const [all, own] = [await this.#list(user), this.#keys.narrow(current)];
+    return all.map(([key, session]) => ({ handle: handleOf(key), session, isCurrent: own.includes(key) }));
   }
 
   /** Ends the sessions of a user, and returns their number. Rejects if one may be left in any datacenter. */
@@ -150,9 +152,9 @@ export class KaskStore extends Store {
 
   /** Ends one result of `sessionsOf`. Returns false if the user has no session with this handle. */
   async destroyListedSession(user: User, handle: string): Promise<boolean> {
-    const listed = (await this.#list(user)).find((each) => each.handle === handle);
-    if (listed) await this.#client.delete(listed.key, { final: this.#scope.final });
-    return listed !== undefined;
+    const [key] = (await this.#list(user)).find(([each]) => handleOf(each) === handle) ?? [];
+    if (key) await this.#client.delete(key, { final: this.#scope.final });
+    return key !== undefined;
   }
 
   /** express-session copies each result of `get` into the object that it later passes to `set`. */
@@ -223,12 +225,11 @@ export class KaskStore extends Store {
 
   /** The value decides, because a slow renewal can return a session to the list of its former user. */
   async #list(user: User) {
-    const found = [];
-    for (const key of (await this.#client.keysOf(this.#asOwner(user))).sort()) {
-      const [handle, session] = [hash('sha256', key), await this.#load(key)];
-      if (session && this.#userOf(session) === nameOf(user)) found.push({ key, handle, session });
-    }
-    return found;
+    const [keys, name] = [(await this.#client.keysOf(this.#asOwner(user))).sort(), nameOf(user)];
+    const load = async (key: string) => [key, await this.#load(key)] as const;
+    const all = [];
+    while (keys.length > 0) all.push(...(await Promise.all(keys.splice(0, PARALLEL_READS).map(load))));
+    return all.filter((each): each is [string, SessionData] => !!each[1] && this.#userOf(each[1]) === name);
   }
 
   async #write(sid: string, session: SessionData): Promise<void> {
