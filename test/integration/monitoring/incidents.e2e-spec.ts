@@ -113,7 +113,7 @@ describe.each(Object.keys(ALERTS) as Incident[])('%s', (incident) => {
           [severity, alertname, datacenter, cassandra_datacenter, code].filter(Boolean).join(' '),
         ),
       );
-    expect(fired.sort()).toEqual(ALERTS[incident][server]);
+    expect(fired.sort()).toEqual(ALERTS[incident][server].toSorted());
   });
 
   it('has a green first row before, and ten minutes after the clients have returned', () => {
