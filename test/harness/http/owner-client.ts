@@ -43,9 +43,8 @@ export class OwnerClient {
   async keys(kask: Service): Promise<string[]> {
     const answer = await this.list(kask);
     expect(answer).toMatchObject({ status: 200 });
-    return JSON.parse(answer.body)
-      .sessions.map(({ key }: { key: string }) => key)
-      .sort();
+    const { sessions } = JSON.parse(answer.body) as { sessions: { key: string }[] };
+    return sessions.map(({ key }) => key).sort();
   }
 
   end(kask: Service, except: string[] = []): Promise<Answer> {

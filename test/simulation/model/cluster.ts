@@ -219,7 +219,7 @@ export class Cluster {
   }
 
   /**
-   * Blocking read repair: writes the newest cells to the replicas that answered without them, and then replies.
+   * Blocking read repair: writes the newest cells to the replicas that lacked them, and then replies.
    */
   private repair(coordination: Coordination, answers: Map<Node, Partition>): void {
     const { coordinator: from, key, reply } = coordination;

@@ -54,7 +54,7 @@ export class Connection {
   }
 
   /**
-   * Sends a statement, and resolves with the cells that a read finds. Rejects as cassandra-driver does: with a
+   * Sends a statement, and resolves with the cells of a read. Rejects as cassandra-driver does: with a
    * ResponseError, an OperationTimedOutError (up to a second after `timeoutMs`), or a socket error.
    */
   execute(query: Query, timeoutMs: number): Promise<Partition | undefined> {

@@ -25,7 +25,7 @@ const PAGE = { segments: 5_000, records: 500 };
 /** Ends the records that no directory lists. Nodes that are down for so long have to be rebuilt anyway. */
 const TTL_SECONDS = 90 * 86_400;
 
-/** What the metrics show of a segment: its pending deletes, and since when, in milliseconds since the epoch. */
+/** The pending deletes of a segment, for the metrics. `since` is in milliseconds since the epoch. */
 interface Summary {
   readonly count: number;
   readonly since: number;
@@ -71,7 +71,7 @@ export class DeleteJournal {
     return Math.max(this.pending.oldestSeconds, ...ages);
   }
 
-  /** Stores a delete of the PendingDeleteList in the datacenter in use. Resolves with false without a table. */
+  /** Stores a pending delete in the datacenter in use. Resolves with false if there is no table. */
   async record(target: RowDelete, context: StatementContext): Promise<boolean> {
     if (this.open.records === SEGMENT_RECORDS) {
       const key = `${DIRECTORY}:${this.timestamps.next()}:${Math.random()}`;

@@ -24,8 +24,8 @@ import { PendingDeletesService } from './pending-deletes.service.js';
 import type { StatementName, StatementRequest } from '../statements/statements.js';
 
 // These tests follow a delete from its request in DeletesService to its last repeat. The timestamp of a plain
-// delete is the subject of `cassandra-session.store.spec.ts`. There is no metadata table here, so no delete is
-// recorded: see `delete-journal.spec.ts`.
+// delete is the subject of `cassandra-session.store.spec.ts`. There is no metadata table here, so no delete
+// is recorded: see `delete-journal.spec.ts`.
 
 const KEY = 'enwiki:MWSession:secret';
 /** A move changes the table of a session's row, or its key. */
