@@ -86,8 +86,9 @@ export class Driver extends EventEmitter {
         ? Promise.resolve({ rows: SCHEMA })
         : Promise.reject(new Error('not in the model'));
     // A statement for the metadata table names its items before the other values.
-    const [items, value] = cql.includes('item') ? values : [NO_ITEM, ...values];
-    const cell = { value: value as Buffer | undefined, timestamp: Number(timestamp) };
+    const [items, value, ttlSeconds] = cql.includes('item') ? values : [NO_ITEM, values[0]];
+    const expiresAt = Date.now() + Number(ttlSeconds ?? Infinity) * 1_000;
+    const cell = { value: value as Buffer | undefined, timestamp: Number(timestamp), expiresAt };
     const cells = cql.startsWith('SELECT')
       ? undefined
       : new Map([items as string | string[]].flat().map((item) => [item, cell]));
@@ -101,7 +102,8 @@ export class Driver extends EventEmitter {
 /** Returns the live cells of a read. Only a read of metadata has a start and a limit. */
 function selectItems(partition: Partition, [after, limit]: unknown[]): [string, Cell][] {
   return [...partition]
-    .filter(([item, { value }]) => value && (after === undefined || item > (after as string)))
+    .filter(([, { value, expiresAt = Infinity }]) => value && expiresAt > Date.now())
+    .filter(([item]) => after === undefined || item > (after as string))
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .slice(0, limit as number | undefined);
 }

@@ -25,6 +25,8 @@ const HINTS_START_MS = 10_000;
 export interface Cell {
   readonly value: Buffer | undefined;
   readonly timestamp: number;
+  /** Only metadata expires. In milliseconds since the epoch. */
+  readonly expiresAt?: number;
 }
 
 /** The cells of a partition, by the name of their item. The row of a session is the item NO_ITEM. */

@@ -43,6 +43,8 @@ class Table {
     await this.beforePut(item);
     const list = this.lists.getOrInsert(item.key, new Map());
     if (item.version > (list.get(item.name)?.version ?? 0)) list.set(item.name, item);
+    const expire = () => list.get(item.name) === item && list.delete(item.name);
+    if (item.ttlSeconds < 3_600) setTimeout(expire, item.ttlSeconds * 1_000);
   }
 
   remove(items: Item[]) {
@@ -62,8 +64,8 @@ class Table {
 
 let table: Table;
 let isCut: boolean;
-/** Can fail a statement for a session. */
-let beforeStatement: (request: StatementRequest) => void;
+/** Can delay or fail a statement for a session. */
+let beforeStatement: (request: StatementRequest) => unknown;
 /** The deletes that every datacenter has acknowledged. */
 let applied: StatementRequest[];
 let logs: LoggedLine[];
@@ -73,7 +75,7 @@ async function startProcess() {
   const untilAlive = () => (isAlive ? Promise.resolve() : new Promise(() => undefined));
   const run = async (request: StatementRequest) => {
     await untilAlive();
-    beforeStatement(request);
+    await beforeStatement(request);
     if (request.statement !== 'delete') return;
     if (isCut) throw DOWN;
     applied.push(request);
@@ -124,7 +126,7 @@ async function recoverWithNewProcess(): Promise<void> {
   first.kill();
   await startProcess();
   isCut = false;
-  await wait(15);
+  await wait(25);
 }
 
 describe('a confirmed delete', () => {
@@ -155,6 +157,13 @@ describe('a confirmed delete', () => {
     expect([await gauge('kask_pending_deletes'), await gauge('kask_pending_deletes_oldest_seconds')]).toEqual(
       [0, 0],
     );
+  });
+
+  it('is repeated only once if its process survives', async () => {
+    await first.removeMany(20);
+    isCut = false;
+    await wait(25);
+    expect([applied.length, table.live()]).toEqual([20, []]);
   });
 
   it('is not reported as lost at shutdown', async () => {
@@ -207,7 +216,7 @@ describe('a confirmed delete', () => {
     await wait(120);
     expect([applied.length > 850, appliedKeys().size]).toEqual([true, applied.length]);
     beforeStatement = () => undefined;
-    await wait(5);
+    await wait(30);
     expect([appliedKeys().size, table.live()]).toEqual([1_200, []]);
   });
 
@@ -222,7 +231,7 @@ describe('a confirmed delete', () => {
       throw toStorageError(new errors.ResponseError(message ? invalid : unauthorized, message ?? 'refused'));
     };
     await recoverWithNewProcess();
-    expect(table.live()).toHaveLength(items);
+    expect(table.live().filter(({ name }) => name !== 'lease')).toHaveLength(items);
   });
 
   it('is replayed from the fixed example', async () => {
@@ -267,6 +276,27 @@ describe('a large backlog', () => {
     expect([applied.length, appliedKeys().size, table.live()]).toEqual([COUNT, COUNT, []]);
     expect(Math.max(...[...table.lists.values()].map(({ size }) => size))).toBe(2_500);
     expect(table.lists.get('deletes')!.size).toBe(5);
+  });
+
+  it('is completed by its own process, although that has only a part in memory', async () => {
+    await first.removeMany(COUNT);
+    isCut = false;
+    await wait(25);
+    expect([appliedKeys().size, table.live()]).toEqual([COUNT, []]);
+  });
+
+  it('is shared by the processes, also if one of them dies', async () => {
+    await first.removeMany(COUNT);
+    first.kill();
+    const processes = [];
+    for (let i = 0; i < 8; i++) processes.push((await wait(0.3), await startProcess()));
+    beforeStatement = () => sleep(200);
+    isCut = false;
+    await wait(6);
+    processes[0]!.kill();
+    await wait(40);
+    expect([appliedKeys().size, table.live()]).toEqual([COUNT, []]);
+    expect(applied.length).toBeLessThan(1.1 * COUNT);
   });
 
   it('does not displace a delete that the datacenter in use has missed', async () => {

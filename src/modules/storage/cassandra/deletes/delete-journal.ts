@@ -21,7 +21,9 @@ const DIRECTORY = 'deletes';
  */
 const SEGMENT_RECORDS = 2_500;
 /** The most items of one read. */
-const PAGE = { segments: 5_000, records: 500 };
+const PAGE = { segments: 5_000, records: 250 };
+/** For how long other processes leave a segment to the one that has begun to replay a page of it. */
+const LEASE_SECONDS = 10;
 /** Ends the records that no directory lists. Nodes that are down for so long have to be rebuilt anyway. */
 const TTL_SECONDS = 90 * 86_400;
 
@@ -46,6 +48,8 @@ export class DeleteJournal {
   /** The segments of all processes, as last read. */
   segments: readonly Segment[] = [];
   private open = { key: '', records: SEGMENT_RECORDS, createdAt: 0, version: 0 };
+  /** The keys of the segments that this process has opened. */
+  readonly ownKeys = new Set<string>();
   private readonly logMissingTable: (reason: string) => void;
 
   constructor(
@@ -76,6 +80,7 @@ export class DeleteJournal {
     if (this.open.records === SEGMENT_RECORDS) {
       const key = `${DIRECTORY}:${this.timestamps.next()}:${Math.random()}`;
       this.open = { key, records: 0, createdAt: Date.now(), version: 0 };
+      this.ownKeys.add(key);
     }
     const segment = this.open;
     const put = (key: string, name: string, content: RowDelete | Summary): Promise<void> => {
@@ -104,6 +109,11 @@ export class DeleteJournal {
     }
   }
 
+  /** Whether this process has recorded a delete, and has completed it from its memory. */
+  isDone({ key, row }: JournalRecord): boolean {
+    return this.ownKeys.has(key) && !this.pending.hasOverflowed && !this.pending.has(row);
+  }
+
   /** Updates `segments`. */
   async readDirectory({ isEverywhere }: { isEverywhere: boolean }): Promise<void> {
     const range = { key: DIRECTORY, limit: PAGE.segments, isEverywhere };
@@ -113,10 +123,19 @@ export class DeleteJournal {
   /**
    * Passes the records of a segment to `apply`, a page at a time, and removes those that it returns. Removes
    * the segment if none is left. Reads in every datacenter, because only one of them may have a record.
+   * Does nothing while the segment has a lease. That only saves work: a second repeat does no harm.
    */
   async replay(segment: Segment, apply: (page: JournalRecord[]) => Promise<JournalRecord[]>): Promise<void> {
+    const lease = {
+      key: `lease:${segment.name}`,
+      name: 'lease',
+      value: Buffer.of(1),
+      ttlSeconds: LEASE_SECONDS,
+    };
+    if ((await this.metadata.list(lease, this.contexts.create())).length > 0) return;
     let isComplete = true;
     for (let after: string | undefined = ''; after !== undefined;) {
+      await this.metadata.put({ ...lease, version: this.timestamps.now() }, this.contexts.create());
       const range = { key: segment.name, after, limit: PAGE.records, isEverywhere: true };
       const page: Item[] = await this.metadata.list(range, this.contexts.create());
       const done = await apply(page.map(parse<RowDelete>));

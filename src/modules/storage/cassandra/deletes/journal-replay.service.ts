@@ -3,7 +3,7 @@ import { PinoLogger } from 'nestjs-pino';
 import { onceAMinute } from '../../../../logging/log-throttle.js';
 import { TableMissingError } from '../../metadata.store.js';
 import { describeCheckError } from '../../storage-error.js';
-import { DeleteJournal, SETTLE_MS } from './delete-journal.js';
+import { DeleteJournal, type Segment, SETTLE_MS } from './delete-journal.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
 
 /** The pause before the first round, which is short so that the metrics of a new process are soon right. */
@@ -12,9 +12,9 @@ const FIRST_ROUND_MS = 1_000;
 const SEGMENTS_PER_ROUND = 16;
 
 /**
- * Has the deletes of the journal repeated, whichever process has recorded them. All processes do this without
- * an agreement, because a second repeat does no harm. A random order lets them share a large backlog, and
- * keeps rows whose replicas stay down from blocking the others. With an empty journal, a round is one read.
+ * Has the deletes of the journal repeated, whichever process has recorded them. A random order lets the
+ * processes share a large backlog, and keeps rows whose replicas stay down from blocking the others. With an
+ * empty journal, a round is one read.
  */
 @Injectable()
 export class JournalReplayService implements OnModuleInit, OnApplicationShutdown {
@@ -48,12 +48,20 @@ export class JournalReplayService implements OnModuleInit, OnApplicationShutdown
   }
 
   private async replay(): Promise<void> {
-    const versions = new Map(this.journal.segments.map(({ name, version }) => [name, version]));
-    await this.journal.readDirectory({ isEverywhere: true });
+    const { journal, repeats } = this;
+    const versions = new Map(journal.segments.map(({ name, version }) => [name, version]));
+    await journal.readDirectory({ isEverywhere: true });
     // A segment that has just changed may lack a record yet, and its process repeats the deletes itself.
-    const idle = this.journal.segments.filter(({ name, version }) => versions.get(name) === version);
-    for (const segment of shuffle(idle).slice(0, SEGMENTS_PER_ROUND))
-      await this.journal.replay(segment, (page) => this.repeats.repeatAll(shuffle(page), 'everywhere'));
+    const idle = journal.segments.filter(({ name, version }) => versions.get(name) === version);
+    // Each process begins with its memory and its own segments, of which it knows what is done.
+    const isOwn = ({ name }: Segment): number => Number(journal.ownKeys.has(name));
+    const chosen = shuffle(idle).sort((a, b) => isOwn(b) - isOwn(a));
+    for (const segment of chosen.slice(0, SEGMENTS_PER_ROUND)) {
+      await repeats.running.get('everywhere');
+      await journal.replay(segment, (page) =>
+        repeats.repeatAll(shuffle(page), 'everywhere', (record) => journal.isDone(record)),
+      );
+    }
   }
 
   /** The datacenter in use can still show the metrics what is pending. */

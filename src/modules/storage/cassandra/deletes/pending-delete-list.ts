@@ -48,6 +48,8 @@ export const PENDING_DELETE_EVENTS = ['added', 'done', 'dropped'] as const;
 export class PendingDeleteList extends EventEmitter<Record<(typeof PENDING_DELETE_EVENTS)[number], []>> {
   /** Why the latest delete became pending, or the latest repeat failed. Contains no session key. */
   lastReason = '';
+  /** Whether the list has ever removed a delete that was not done. */
+  hasOverflowed = false;
   /** By `rowId`. */
   private readonly entries = new Map<string, Entry>();
   private keyCharacters = 0;
@@ -171,6 +173,7 @@ export class PendingDeleteList extends EventEmitter<Record<(typeof PENDING_DELET
   private remove(row: Row, event: 'done' | 'dropped' | undefined): void {
     this.entries.delete(rowId(row));
     this.keyCharacters -= row.key.length;
+    this.hasOverflowed ||= event !== 'done';
     if (event) this.emit(event);
   }
 }
