@@ -160,7 +160,9 @@ describe('a confirmed delete', () => {
   });
 
   it('is repeated only once if its process survives', async () => {
+    for (let i = 0; i < 4; i++) await wait(1).then(startProcess);
     await first.removeMany(20);
+    await wait(20);
     isCut = false;
     await wait(25);
     expect([applied.length, table.live()]).toEqual([20, []]);

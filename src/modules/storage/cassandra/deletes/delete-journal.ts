@@ -21,8 +21,8 @@ const DIRECTORY = 'deletes';
  */
 const SEGMENT_RECORDS = 2_500;
 /** The most items of one read. */
-const PAGE = { segments: 5_000, records: 250 };
-/** For how long other processes leave a segment to the one that has begun to replay a page of it. */
+const PAGE = { segments: 5_000, records: 128 };
+/** How long a lease lasts, and so how long the deletes of a process that has died can wait. */
 const LEASE_SECONDS = 10;
 /** Ends the records that no directory lists. Nodes that are down for so long have to be rebuilt anyway. */
 const TTL_SECONDS = 90 * 86_400;
@@ -49,7 +49,7 @@ export class DeleteJournal {
   segments: readonly Segment[] = [];
   private open = { key: '', records: SEGMENT_RECORDS, createdAt: 0, version: 0 };
   /** The keys of the segments that this process has opened. */
-  readonly ownKeys = new Set<string>();
+  private readonly ownKeys = new Set<string>();
   private readonly logMissingTable: (reason: string) => void;
 
   constructor(
@@ -109,9 +109,15 @@ export class DeleteJournal {
     }
   }
 
-  /** Whether this process has recorded a delete, and has completed it from its memory. */
-  isDone({ key, row }: JournalRecord): boolean {
-    return this.ownKeys.has(key) && !this.pending.hasOverflowed && !this.pending.has(row);
+  /** Whether the memory of this process has every delete of a segment that is not done. */
+  knows(segmentKey: string): boolean {
+    return this.ownKeys.has(segmentKey) && !this.pending.hasOverflowed;
+  }
+
+  /** Asks the other processes to leave a segment alone. That only saves work: a second repeat does no harm. */
+  lease(segment: Segment): Promise<void> {
+    const item = { key: leaseKey(segment), name: 'lease', value: Buffer.of(1), ttlSeconds: LEASE_SECONDS };
+    return this.metadata.put({ ...item, version: this.timestamps.now() }, this.contexts.create());
   }
 
   /** Updates `segments`. */
@@ -123,19 +129,14 @@ export class DeleteJournal {
   /**
    * Passes the records of a segment to `apply`, a page at a time, and removes those that it returns. Removes
    * the segment if none is left. Reads in every datacenter, because only one of them may have a record.
-   * Does nothing while the segment has a lease. That only saves work: a second repeat does no harm.
+   * Does nothing while another process has its lease.
    */
   async replay(segment: Segment, apply: (page: JournalRecord[]) => Promise<JournalRecord[]>): Promise<void> {
-    const lease = {
-      key: `lease:${segment.name}`,
-      name: 'lease',
-      value: Buffer.of(1),
-      ttlSeconds: LEASE_SECONDS,
-    };
-    if ((await this.metadata.list(lease, this.contexts.create())).length > 0) return;
+    const findLease = () => this.metadata.list({ key: leaseKey(segment) }, this.contexts.create());
+    if (!this.knows(segment.name) && (await findLease()).length > 0) return;
     let isComplete = true;
     for (let after: string | undefined = ''; after !== undefined;) {
-      await this.metadata.put({ ...lease, version: this.timestamps.now() }, this.contexts.create());
+      await this.lease(segment);
       const range = { key: segment.name, after, limit: PAGE.records, isEverywhere: true };
       const page: Item[] = await this.metadata.list(range, this.contexts.create());
       const done = await apply(page.map(parse<RowDelete>));
@@ -147,6 +148,10 @@ export class DeleteJournal {
     await this.metadata.remove([segment], this.contexts.create());
     this.segments = this.segments.filter((each) => each !== segment);
   }
+}
+
+function leaseKey({ name }: Segment): string {
+  return `lease:${name}`;
 }
 
 function parse<Content>(item: Item): Item & Content {

@@ -3,7 +3,8 @@ import { PinoLogger } from 'nestjs-pino';
 import { onceAMinute } from '../../../../logging/log-throttle.js';
 import { TableMissingError } from '../../metadata.store.js';
 import { describeCheckError } from '../../storage-error.js';
-import { DeleteJournal, type Segment, SETTLE_MS } from './delete-journal.js';
+import { DeleteJournal, type JournalRecord, SETTLE_MS } from './delete-journal.js';
+import { PendingDeleteList } from './pending-delete-list.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
 
 /** The pause before the first round, which is short so that the metrics of a new process are soon right. */
@@ -23,6 +24,7 @@ export class JournalReplayService implements OnModuleInit, OnApplicationShutdown
 
   constructor(
     private readonly journal: DeleteJournal,
+    private readonly pending: PendingDeleteList,
     private readonly repeats: PendingDeletesService,
     { logger }: PinoLogger,
   ) {
@@ -53,22 +55,19 @@ export class JournalReplayService implements OnModuleInit, OnApplicationShutdown
     await journal.readDirectory({ isEverywhere: true });
     // A segment that has just changed may lack a record yet, and its process repeats the deletes itself.
     const idle = journal.segments.filter(({ name, version }) => versions.get(name) === version);
-    // Each process begins with its memory and its own segments, of which it knows what is done.
-    const isOwn = ({ name }: Segment): number => Number(journal.ownKeys.has(name));
-    const chosen = shuffle(idle).sort((a, b) => isOwn(b) - isOwn(a));
-    for (const segment of chosen.slice(0, SEGMENTS_PER_ROUND)) {
-      await repeats.running.get('everywhere');
-      await journal.replay(segment, (page) =>
-        repeats.repeatAll(shuffle(page), 'everywhere', (record) => journal.isDone(record)),
-      );
-    }
+    const isDone = ({ key, row }: JournalRecord): boolean => journal.knows(key) && !this.pending.has(row);
+    for (const segment of shuffle(idle).slice(0, SEGMENTS_PER_ROUND))
+      await journal.replay(segment, (page) => repeats.repeatAll(shuffle(page), 'everywhere', isDone));
   }
 
-  /** The datacenter in use can still show the metrics what is pending. */
+  /** Reads the datacenter in use for the metrics, and keeps the segments that this process repeats anyway. */
   private async afterFailure(error: unknown): Promise<void> {
-    if (error instanceof TableMissingError) this.journal.segments = [];
-    else await this.journal.readDirectory({ isEverywhere: false }).catch(() => undefined);
-    if (this.journal.segments.length > 0) this.logFailure(describeCheckError(error));
+    const { journal } = this;
+    if (error instanceof TableMissingError) return void (journal.segments = []);
+    const own = journal.segments.filter(({ name }) => journal.knows(name));
+    const leases = own.map((segment) => journal.lease(segment));
+    await Promise.allSettled([journal.readDirectory({ isEverywhere: false }), ...leases]);
+    if (journal.segments.length > 0) this.logFailure(describeCheckError(error));
   }
 }
 

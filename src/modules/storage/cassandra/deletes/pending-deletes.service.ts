@@ -58,11 +58,11 @@ const SCOPES: readonly RepeatScope[] = ['inUse', 'everywhere'];
  */
 @Injectable()
 export class PendingDeletesService implements OnApplicationShutdown {
-  /** The rounds that have not ended yet. */
-  readonly running = new Map<RepeatScope, Promise<unknown>>();
   private readonly shutdownMs: number;
   private readonly tables: readonly string[];
   private timer: NodeJS.Timeout | undefined;
+  /** The scopes whose round has not ended yet. */
+  private readonly running = new Set<RepeatScope>();
   private isStopped = false;
 
   constructor(
@@ -161,8 +161,8 @@ export class PendingDeletesService implements OnApplicationShutdown {
   private startRound(): void {
     for (const scope of SCOPES) {
       if (this.running.has(scope)) continue;
-      const round = this.runRound(scope).finally(() => this.running.delete(scope));
-      this.running.set(scope, round);
+      this.running.add(scope);
+      void this.runRound(scope).finally(() => this.running.delete(scope));
     }
   }
 
