@@ -23,7 +23,7 @@ const SEGMENT_RECORDS = 2_500;
 /** The most items of one read. */
 const PAGE = { segments: 5_000, records: 128 };
 /** How long a lease lasts, and so how long the deletes of a process that has died can wait. */
-const LEASE_SECONDS = 10;
+const LEASE_SECONDS = 15;
 /** Ends the records that no directory lists. Nodes that are down for so long have to be rebuilt anyway. */
 const TTL_SECONDS = 90 * 86_400;
 
@@ -114,7 +114,7 @@ export class DeleteJournal {
     return this.ownKeys.has(segmentKey) && !this.pending.hasOverflowed;
   }
 
-  /** Asks the other processes to leave a segment alone. That only saves work: a second repeat does no harm. */
+  /** Asks other processes to leave a segment alone. That only saves work: a second repeat does no harm. */
   lease(segment: Segment): Promise<void> {
     const item = { key: leaseKey(segment), name: 'lease', value: Buffer.of(1), ttlSeconds: LEASE_SECONDS };
     return this.metadata.put({ ...item, version: this.timestamps.now() }, this.contexts.create());

@@ -3,7 +3,7 @@ import { PinoLogger } from 'nestjs-pino';
 import { onceAMinute } from '../../../../logging/log-throttle.js';
 import { TableMissingError } from '../../metadata.store.js';
 import { describeCheckError } from '../../storage-error.js';
-import { DeleteJournal, type JournalRecord, SETTLE_MS } from './delete-journal.js';
+import { DeleteJournal, SETTLE_MS } from './delete-journal.js';
 import { PendingDeleteList } from './pending-delete-list.js';
 import { PendingDeletesService } from './pending-deletes.service.js';
 
@@ -13,9 +13,10 @@ const FIRST_ROUND_MS = 1_000;
 const SEGMENTS_PER_ROUND = 16;
 
 /**
- * Has the deletes of the journal repeated, whichever process has recorded them. A random order lets the
- * processes share a large backlog, and keeps rows whose replicas stay down from blocking the others. With an
- * empty journal, a round is one read.
+ * Has recorded deletes repeated if their process has ended or has no room for them. Otherwise, that
+ * process keeps the lease, and only removes what it has completed. A random order lets the processes share a
+ * large backlog, and keeps rows whose replicas stay down from blocking the others. With an empty journal, a
+ * round is one read.
  */
 @Injectable()
 export class JournalReplayService implements OnModuleInit, OnApplicationShutdown {
@@ -44,6 +45,8 @@ export class JournalReplayService implements OnModuleInit, OnApplicationShutdown
   private schedule(delayMs: number): void {
     const runRound = async (): Promise<void> => {
       await this.replay().catch((error: unknown) => this.afterFailure(error));
+      const own = this.journal.segments.filter(({ name }) => this.journal.knows(name));
+      await Promise.allSettled(own.map((segment) => this.journal.lease(segment)));
       if (this.timer) this.schedule(SETTLE_MS);
     };
     this.timer = setTimeout(() => void runRound(), delayMs).unref();
@@ -53,21 +56,21 @@ export class JournalReplayService implements OnModuleInit, OnApplicationShutdown
     const { journal, repeats } = this;
     const versions = new Map(journal.segments.map(({ name, version }) => [name, version]));
     await journal.readDirectory({ isEverywhere: true });
-    // A segment that has just changed may lack a record yet, and its process repeats the deletes itself.
+    // A segment that has just changed may lack a record yet.
     const idle = journal.segments.filter(({ name, version }) => versions.get(name) === version);
-    const isDone = ({ key, row }: JournalRecord): boolean => journal.knows(key) && !this.pending.has(row);
     for (const segment of shuffle(idle).slice(0, SEGMENTS_PER_ROUND))
-      await journal.replay(segment, (page) => repeats.repeatAll(shuffle(page), 'everywhere', isDone));
+      await journal.replay(segment, async (page) =>
+        journal.knows(segment.name)
+          ? page.filter(({ row }) => !this.pending.has(row))
+          : repeats.repeatAll(shuffle(page), 'everywhere'),
+      );
   }
 
-  /** Reads the datacenter in use for the metrics, and keeps the segments that this process repeats anyway. */
+  /** The datacenter in use can still show the metrics what is pending. */
   private async afterFailure(error: unknown): Promise<void> {
-    const { journal } = this;
-    if (error instanceof TableMissingError) return void (journal.segments = []);
-    const own = journal.segments.filter(({ name }) => journal.knows(name));
-    const leases = own.map((segment) => journal.lease(segment));
-    await Promise.allSettled([journal.readDirectory({ isEverywhere: false }), ...leases]);
-    if (journal.segments.length > 0) this.logFailure(describeCheckError(error));
+    if (error instanceof TableMissingError) this.journal.segments = [];
+    else await this.journal.readDirectory({ isEverywhere: false }).catch(() => undefined);
+    if (this.journal.segments.length > 0) this.logFailure(describeCheckError(error));
   }
 }
 
