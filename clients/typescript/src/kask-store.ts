@@ -260,14 +260,12 @@ export class KaskStore extends Store {
     const [[hashed, old], known] = [this.#keys.of(sid), this.#keys.find(sid, expired)?.key];
     // A process that has not read an old session would write it under the hashed key.
     if (old && known === old) return void (await Promise.all([old, hashed].map(remove)));
-    // If `genid` returns an id again, a new session can hide an old one.
-    let mayBeOld = !this.#scope.final;
-    try {
-      if (old && !known) mayBeOld ||= !(await this.#client.get(hashed));
-    } finally {
-      await remove(hashed);
-    }
-    if (old && mayBeOld) await remove(old);
+    const isNew = known ?? (!old || (await this.#client.get(hashed).catch(() => false)));
+    const { pending } = await remove(hashed);
+    // After such a write, or if `genid` returns an id again, a new session hides an old one. Its id may be
+    // sent once no datacenter accepts it.
+    const mayHideOld = !this.#scope.final || (final && !pending);
+    if (old && (!isNew || mayHideOld)) await remove(old);
   }
 
   async #renew(sid: string, session: SessionData, { ignoresTemporaryErrors = false }): Promise<void> {

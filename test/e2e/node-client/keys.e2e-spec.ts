@@ -45,6 +45,13 @@ const sent = (): string => JSON.stringify(proxy.heads);
 const methods = (): string[] => proxy.heads.splice(0).map(({ method }) => method);
 const silenceWarnings = () => jest.spyOn(process, 'emitWarning').mockImplementation(() => {});
 
+function expectSentOnlyAfterDelete(id: string): void {
+  const heads = proxy.heads.map((head) => JSON.stringify(head));
+  const isDelete = (head: string) => head.includes('DELETE') && head.includes(nodeSessionKey(id).slice(-64));
+  expect(heads.some(isDelete)).toBe(true);
+  expect(heads.slice(0, heads.findIndex(isDelete) + 1).join()).not.toContain(id);
+}
+
 interface Store {
   get(id: string): Promise<SessionData | null>;
   set(id: string, session: SessionData): Promise<unknown>;
@@ -64,7 +71,7 @@ const oldRelease: Store = {
 };
 
 describe('the id of a new session', () => {
-  it('is in no request of a website, whose logins and logouts take one delete each', async () => {
+  it('is in no request of a website before its hashed key is deleted', async () => {
     const site = await ExpressSite.start(inKask(url), {});
     const ids: string[] = [];
     const logIn: Page = async (request) => {
@@ -79,16 +86,28 @@ describe('the id of a new session', () => {
     } finally {
       site.stop();
     }
-    for (const id of ids) expect(sent()).not.toContain(id);
-    expect(methods().filter((method) => method === 'DELETE')).toHaveLength(3);
+    for (const id of ids) expectSentOnlyAfterDelete(id);
+    expect(methods().filter((method) => method === 'DELETE')).toHaveLength(6);
   });
 
   it('is not sent by processes that have not read the session', async () => {
     await newStore().set(sid, sessionOf('ada'));
     await newStore().touch(sid, sessionOf('ada'));
     await newStore().destroy(sid);
-    expect(sent()).not.toContain(sid);
+    expectSentOnlyAfterDelete(sid);
     expect(await userIn(newStore())).toBeUndefined();
+  });
+
+  it.each([
+    ['is pending', () => Promise.resolve({ pending: true })],
+    ['fails', () => Promise.reject(new KaskUnavailable('down', true))],
+  ])('is not sent if its delete %s', async (_, result) => {
+    silenceWarnings();
+    const store = newStore();
+    await store.set(sid, sessionOf('ada'));
+    const remove = jest.spyOn(client, 'delete').mockImplementation(result);
+    for (const each of [store, newStore()]) await each.destroy(sid).catch(() => undefined);
+    expect(remove.mock.calls.map(([key]) => key)).toEqual([nodeSessionKey(sid), nodeSessionKey(sid)]);
   });
 
   it('is not sent after a failed read, and the logout applies all the same', async () => {
@@ -96,8 +115,8 @@ describe('the id of a new session', () => {
     await newStore().set(sid, sessionOf('ada'));
     proxy.failingReads = /sha256/;
     await expect(newStore().get(sid)).rejects.toBeInstanceOf(KaskUnavailable);
-    await expect(newStore().destroy(sid)).rejects.toBeInstanceOf(KaskUnavailable);
-    expect(sent()).not.toContain(sid);
+    await newStore().destroy(sid);
+    expectSentOnlyAfterDelete(sid);
     expect(await direct.get(nodeSessionKey(sid))).toBeUndefined();
   });
 
@@ -193,6 +212,14 @@ describe('a session under an old key', () => {
   it('does not return at the logout of a new session with its id, with final: false', async () => {
     const store = newStore({ final: false });
     await store.set(sid, sessionOf('grace'));
+    await store.destroy(sid);
+    expect(await userIn(store)).toBeUndefined();
+  });
+
+  it('does not return at the logout after a write by a process that has not read it', async () => {
+    await newStore().set(sid, sessionOf('grace'));
+    const store = newStore();
+    expect(await userIn(store)).toBe('grace');
     await store.destroy(sid);
     expect(await userIn(store)).toBeUndefined();
   });

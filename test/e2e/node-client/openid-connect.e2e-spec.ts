@@ -171,14 +171,16 @@ describe('express-openid-connect with KaskStore', () => {
     expect(jar.get('appSession')).toBeUndefined();
   });
 
-  it('sends no id of a session, from its login to its logout', async () => {
+  it('sends the id of a session only after its logout', async () => {
     const site = await start();
     const jar = new CookieJar();
     await site.logIn(jar, ada);
     const id = jar.get('appSession');
     for (const path of ['/', '/buy', '/logout']) await site.visit(jar, path);
     expect(jar.get('appSession')).toBeUndefined();
-    expect(JSON.stringify(proxy.heads)).not.toContain(id);
+    const [logout, oldKey] = proxy.heads.slice(-2);
+    expect([logout?.method, oldKey?.method]).toEqual(['DELETE', 'DELETE']);
+    expect(JSON.stringify(proxy.heads.slice(0, -1))).not.toContain(id);
   });
 
   it('keeps a session under its old key when the user logs in again, and its logout is final', async () => {
