@@ -52,7 +52,7 @@ async function timeOwner(count: number, others: number, rounds: number): Promise
   console.log(`  ${count} sessions among ${others}: list ${list} ms, end ${end} ms`);
 }
 
-async function measure(name: string, settings: object): Promise<void> {
+async function measure(name: string, settings: Record<string, unknown>): Promise<void> {
   console.log(name);
   kask = await KaskProcess.start(settings);
   const [few, many] = [Number(sessions), 10 * Number(sessions)];
