@@ -1,4 +1,4 @@
-import { send } from '../harness/http/lock-client.js';
+import { LockClient, send } from '../harness/http/lock-client.js';
 import { findLive, OwnerClient } from '../harness/http/owner-client.js';
 import { eventually } from '../harness/poll.js';
 import type { Service } from '../harness/service/service.js';
@@ -92,6 +92,22 @@ export function ownerContract(processes: () => readonly [Service, Service]): voi
     it('a slow renewal for the former user does not save the session', async () => {
       await alice.renew(a, key);
       expect(await bob.end(b)).toMatchObject(ended(1));
+    });
+
+    it('the next renewal mends what such a slow renewal has caused', async () => {
+      await alice.renew(a, key);
+      await bob.renew(a, key);
+      expect([await alice.keys(b), await bob.keys(b)]).toEqual([[], [key]]);
+    });
+
+    it('a write that has no effect, because the session was replaced during its lock, names no owner', async () => {
+      const holder = new LockClient(key);
+      await holder.lock(a, { 'Kask-Lease': '3600' });
+      await send(a, key, { method: 'DELETE' });
+      await alice.logIn(a, key);
+      await holder.put(a, 'late', bob.headers);
+      const owner = (await send(a, key)).body === 'late' ? bob : alice;
+      expect(await owner.end(b)).toMatchObject(ended(1));
     });
 
     it('the former user can log in again', async () => {

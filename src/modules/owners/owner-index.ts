@@ -27,6 +27,8 @@ export interface Ownership {
   readonly isFinal: boolean;
 }
 
+type Mark = Pick<Ownership, 'owner'> & { name: 'written' | 'renewed' };
+
 /** Names a session that has belonged to the owner. It may have ended, or have another owner by now. */
 export interface Entry extends Pick<SessionRequest, 'key' | 'namespace'>, Pick<Ownership, 'isFinal'> {
   readonly item: Item;
@@ -40,7 +42,7 @@ export interface IndexQuery extends Pick<Ownership, 'owner'> {
 }
 
 /**
- * Keeps a list of entries for each owner, and a mark with the last owner of each session. Whatever fails, a
+ * Keeps a list of entries for each owner, and marks with the last owner of each session. Whatever fails, a
  * live session has an entry. A mark only excludes a session, so a missing one does not let a session escape.
  *
  * Source: docs/change/owners.md.
@@ -74,12 +76,13 @@ export class OwnerIndex {
   }
 
   /**
-   * Notes the owner of the value that a write has stored. A renewal must not call this: a slow page of the
-   * former owner would take the session from the present one.
+   * Notes the owner that a write has stored, or that a renewal names. A write under a lock counts from the
+   * start of the lock, because the store ignores it if the session has been replaced since.
    */
-  async mark(request: SessionRequest, { owner }: Ownership, sessionSeconds: number): Promise<void> {
-    const item = { name: 'owner', value: markOf(request.key, owner), ttlSeconds: roundTtl(sessionSeconds) };
-    await this.put({ ...item, key: await this.findMarkKey(request) }, request);
+  async mark(request: SessionRequest, { name, owner }: Mark, sessionSeconds: number): Promise<void> {
+    const [row] = await this.repository.findRows(request);
+    const item = { key: markKey(row!), name, value: markOf(request.key, owner) };
+    await this.put({ ...item, ttlSeconds: roundTtl(sessionSeconds) }, request, request.lock?.takenAt);
   }
 
   /** Yields the entries in the places of a namespace, also those of other namespaces in the same place. */
@@ -100,13 +103,18 @@ export class OwnerIndex {
     }
   }
 
-  /** Returns whom the session of an entry belongs to now: the same owner, another one, or none. */
+  /**
+   * Returns whom the session of an entry belongs to now: the same owner, another one, or none. A renewal
+   * cannot overrule the last write, because it may come from a slow page of a former owner.
+   */
   async findPresentOwner(entry: Entry, owner: string): Promise<'same' | 'other' | 'none'> {
-    const key = await this.findMarkKey({ ...entry, context: this.contexts.create() });
-    const [mark] = await this.readPage(entry.namespace, { key });
-    if (!mark || mark.version <= entry.item.version || mark.value.equals(markOf(entry.key, owner)))
-      return 'same';
-    return mark.value.equals(markOf(entry.key, '')) ? 'none' : 'other';
+    const rows = await this.repository.findRows({ ...entry, context: this.contexts.create() });
+    const lists = await Promise.all(rows.map((row) => this.readPage(entry.namespace, { key: markKey(row) })));
+    const marks = lists.flat().sort((a, b) => b.version - a.version);
+    const names = (who: string, mark?: Item): boolean => Boolean(mark?.value.equals(markOf(entry.key, who)));
+    const [latest, written] = [marks[0], marks.find(({ name }) => name === 'written')];
+    if (!latest || latest.version <= entry.item.version || names(owner, written)) return 'same';
+    return names(owner, latest) ? 'same' : names('', latest) ? 'none' : 'other';
   }
 
   /** Only for the entry of a closed key. Any other key may get a new session meanwhile. */
@@ -130,14 +138,9 @@ export class OwnerIndex {
     }
   }
 
-  private put(item: Omit<Item, 'version'>, { context }: SessionRequest): Promise<void> {
+  private put(item: Omit<Item, 'version'>, { context }: SessionRequest, version = context.timestamp) {
     const ttlSeconds = Math.min(item.ttlSeconds, this.tables.longestTtlSeconds());
-    return this.metadata.put({ ...item, ttlSeconds, version: context.timestamp }, context);
-  }
-
-  private async findMarkKey(request: SessionRequest): Promise<string> {
-    const [row] = await this.repository.findRows(request);
-    return `session:${digest(row!)}`;
+    return this.metadata.put({ ...item, ttlSeconds, version }, context);
   }
 }
 
@@ -150,6 +153,10 @@ function roundTtl(seconds: number): number {
 /** Hashes a row and a text to 132 bits. With encryption, the key of the row is a secret salt. */
 function digest(row: Row, text?: string): string {
   return hash('sha256', JSON.stringify([rowId(row), text]), 'base64url').slice(0, 22);
+}
+
+function markKey(row: Row): string {
+  return `session:${digest(row)}`;
 }
 
 function markOf(sessionKey: string, owner: string): Buffer {

@@ -113,9 +113,10 @@ export class OwnersService {
     }
   }
 
+  /** Not counted for the namespace: the entries of ended sessions would look like lost sessions. */
   private read({ key, namespace }: Entry): Promise<Session | undefined> {
     const request = { key, namespace, context: this.contexts.create() };
-    return this.limits.read(request, () => this.repository.get(request));
+    return this.limits.useMetadata(request, () => this.repository.get(request));
   }
 
   private async delete(entry: Entry): Promise<void> {

@@ -100,6 +100,26 @@ describe('the index', () => {
     expect((await alice.end(kask)).body).toBe('{"ended":1}');
   });
 
+  it("spares another user's session that is renewed with a shorter TTL than the former user had", async () => {
+    const [bob, ttl] = [new OwnerClient(), { 'Kask-TTL': '60' }];
+    const key = await bob.logIn(kask, await alice.logIn(kask), ttl);
+    for (let i = 0; i < 20; i++) {
+      advanceClock(50);
+      await bob.renew(kask, key, ttl);
+    }
+    expect([await alice.keys(kask), (await alice.end(kask)).body]).toEqual([[], '{"ended":0}']);
+    expect(await bob.keys(kask)).toEqual([key]);
+  });
+
+  it('counts no miss for the entries of ended sessions, which would raise an alert', async () => {
+    await send(kask, await alice.logIn(kask), { method: 'DELETE' });
+    const misses = async () => (await kask.http.get('/metrics')).text.match(/^kask_namespace_op.*"miss".*/gm);
+    const before = await misses();
+    await alice.keys(kask);
+    await alice.end(kask);
+    expect([before?.length, await misses()]).toEqual([expect.any(Number), before]);
+  });
+
   it('refuses a list above the limit, and ends the sessions all the same', async () => {
     const key = await alice.logIn(kask);
     const index = kask.app.get(OwnerIndex);
@@ -248,9 +268,10 @@ describe('across restarts', () => {
   };
   const inMinutes = (minutes: number) => new Date(Date.now() + minutes * 60_000).toISOString();
 
-  it('a move finds the sessions of both places, and keeps those that have moved', async () => {
+  it("a move finds the user's own sessions in both places, and keeps those that have moved", async () => {
     await restart();
     const [idle, renewed] = [await alice.logIn(kask), await alice.logIn(kask)];
+    await new OwnerClient().logIn(kask, await alice.logIn(kask));
     const present = { cassandra: { table: 'moved' }, encryption: { key_file: writeKeys() } };
     const previous = { table: 'values', key_file: 'none' };
     await restart({ ...present, previous: { ...previous, until: inMinutes(10) } });

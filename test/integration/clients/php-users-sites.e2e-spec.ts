@@ -72,4 +72,12 @@ describe('Symfony, configured as the README says', () => {
       'Bob',
     ]);
   });
+
+  it('ends a session in which its user impersonates another one', async () => {
+    const [own, stolen] = [await logIn('Ada'), await logIn('Ada')];
+    const { cookie = stolen } = await fpm.request(site, { uri: '/in/user?_switch_user=Bob', cookie: stolen });
+    expect(await open('/in/user', cookie)).toBe('Bob');
+    await open('/in/log-out-others', own);
+    expect(await open('/in/user', cookie)).toBeNull();
+  });
 });

@@ -208,6 +208,17 @@ describe('a confirmed delete', () => {
     },
   );
 
+  it('is tried again in the next round if its replay fails', async () => {
+    await first.remove('secret');
+    first.kill();
+    await startProcess();
+    let failures = 3;
+    beforeStatement = () => failures-- > 0 && Promise.reject(DOWN);
+    isCut = false;
+    await wait(22);
+    expect(appliedKeys()).toEqual(new Set(['secret']));
+  });
+
   it('does not wait for deletes whose replicas stay down, and those are not lost', async () => {
     await first.removeMany(300, 'down');
     await first.removeMany(900, 'up');

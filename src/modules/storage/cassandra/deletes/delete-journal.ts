@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { Injectable } from '@nestjs/common';
 import { PinoLogger } from 'nestjs-pino';
 import { onceAMinute } from '../../../../logging/log-throttle.js';
@@ -50,6 +51,8 @@ export class DeleteJournal {
   private open = { key: '', records: SEGMENT_RECORDS, createdAt: 0, version: 0 };
   /** The keys of the segments that this process has opened. */
   private readonly ownKeys = new Set<string>();
+  /** Marks the leases of this process. */
+  private readonly id = randomBytes(16);
   private readonly logMissingTable: (reason: string) => void;
 
   constructor(
@@ -116,7 +119,7 @@ export class DeleteJournal {
 
   /** Asks other processes to leave a segment alone. That only saves work: a second repeat does no harm. */
   lease(segment: Segment): Promise<void> {
-    const item = { key: leaseKey(segment), name: 'lease', value: Buffer.of(1), ttlSeconds: LEASE_SECONDS };
+    const item = { key: leaseKey(segment), name: 'lease', value: this.id, ttlSeconds: LEASE_SECONDS };
     return this.metadata.put({ ...item, version: this.timestamps.now() }, this.contexts.create());
   }
 
@@ -133,7 +136,7 @@ export class DeleteJournal {
    */
   async replay(segment: Segment, apply: (page: JournalRecord[]) => Promise<JournalRecord[]>): Promise<void> {
     const findLease = () => this.metadata.list({ key: leaseKey(segment) }, this.contexts.create());
-    if (!this.knows(segment.name) && (await findLease()).length > 0) return;
+    if (!this.knows(segment.name) && (await findLease()).some(({ value }) => !value.equals(this.id))) return;
     let isComplete = true;
     for (let after: string | undefined = ''; after !== undefined;) {
       await this.lease(segment);
