@@ -56,7 +56,9 @@ final class FirewallSite extends Kernel
             'enable_authenticator_manager' => true,
             'password_hashers' => ['Symfony\Component\Security\Core\User\InMemoryUser' => 'plaintext'],
             'providers' => ['all' => ['memory' => ['users' => $users]]],
-            'firewalls' => ['main' => ['pattern' => '^/in/', 'form_login' => $login, 'switch_user' => ['role' => 'ROLE_USER']]],
+            'firewalls' => [
+                'main' => ['pattern' => '^/in/', 'form_login' => $login, 'switch_user' => ['role' => 'ROLE_USER']],
+            ],
         ]);
         // A new project registers all classes of App as services.
         $container->services()->set(SessionUser::class);
