@@ -1,6 +1,7 @@
 import request, { type Response } from 'supertest';
 import { CassandraCluster } from '../../harness/cassandra/cluster.js';
 import type { CassandraNode } from '../../harness/cassandra/node.js';
+import { withClient } from '../../harness/cassandra/node-client.js';
 import { eventually } from '../../harness/poll.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { metric, untilInFlight } from '../../harness/monitoring/metrics.js';
@@ -40,6 +41,15 @@ const get = async (kask: KaskProcess, name: string): Promise<number> =>
 const post = async (name: string): Promise<number> =>
   (await request(url(here, name)).post('').send('Ada')).status;
 const pendingDeletes = (): Promise<number> => metric(here, 'kask_pending_deletes');
+
+function countSegments(): Promise<number> {
+  const cql = "SELECT item FROM sessions.kask_metadata WHERE key = 'deletes'";
+  return withClient(
+    eqiad.address,
+    { authentication: false },
+    async (client) => (await client.execute(cql)).rowLength,
+  );
+}
 
 async function remove(name: string, headers = {}): Promise<{ answer: Response; ms: number }> {
   const began = performance.now();
@@ -97,6 +107,11 @@ describe('a logout while the other datacenter is down', () => {
     expect(await get(here, 'ahead')).toBe(200);
     await eventually(async () => expect((await remove('ahead')).answer.status).toBe(204), 60_000);
     expect(await get(here, 'ahead')).toBe(404);
+    // The stopped process may have left a record, which the next test would count.
+    await eventually(
+      async () => expect([await countSegments(), await pendingDeletes()]).toEqual([0, 0]),
+      60_000,
+    );
   });
 
   it('takes effect in this datacenter at once', async () => {
@@ -135,7 +150,8 @@ describe('a logout while the other datacenter is down', () => {
     there = await start(codfw);
     for (const name of ['silent', 'hurried', 'closed']) expect(await get(there, name)).toBe(404);
     expect(await get(here, 'refused')).toBe(200);
-    const messages = here.logs().filter(({ msg }) => /pending/.test(msg));
+    // The lines about the journal follow its own rounds.
+    const messages = here.logs().filter(({ msg }) => /pending/.test(msg) && !msg.startsWith('recorded'));
     expect(messages.at(0)).toMatchObject({
       msg: 'a delete is pending until every datacenter acknowledges it',
     });
