@@ -110,7 +110,8 @@ describe('a dump', () => {
     const service = await start(['value a', 'row a'], embedded);
     for (let i = 0; i < 20; i++) await put(service, `${MARK}${i}`, VALUE).expect(201);
     expect((await get(service, `${MARK}7`).expect(200)).body).toEqual(Buffer.from(VALUE));
-    const file = Buffer.concat(readdirSync(data).map((name) => readFileSync(path.join(data, name))));
+    const files = readdirSync(data, { withFileTypes: true }).filter((entry) => entry.isFile());
+    const file = Buffer.concat(files.map(({ name }) => readFileSync(path.join(data, name))));
     expect(file.includes('kask:row:')).toBe(true);
     expect(file.includes('MARKED')).toBe(false);
   });

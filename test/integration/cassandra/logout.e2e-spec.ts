@@ -1,7 +1,6 @@
 import request, { type Response } from 'supertest';
 import { CassandraCluster } from '../../harness/cassandra/cluster.js';
 import type { CassandraNode } from '../../harness/cassandra/node.js';
-import { withClient } from '../../harness/cassandra/node-client.js';
 import { eventually } from '../../harness/poll.js';
 import { KaskProcess } from '../../harness/service/kask.js';
 import { metric, untilInFlight } from '../../harness/monitoring/metrics.js';
@@ -42,14 +41,8 @@ const post = async (name: string): Promise<number> =>
   (await request(url(here, name)).post('').send('Ada')).status;
 const pendingDeletes = (): Promise<number> => metric(here, 'kask_pending_deletes');
 
-function countSegments(): Promise<number> {
-  const cql = "SELECT item FROM sessions.kask_metadata WHERE key = 'deletes'";
-  return withClient(
-    eqiad.address,
-    { authentication: false },
-    async (client) => (await client.execute(cql)).rowLength,
-  );
-}
+const countSegments = async (): Promise<number> =>
+  (await cluster.execute("SELECT item FROM sessions.kask_metadata WHERE key = 'deletes'")).rowLength;
 
 async function remove(name: string, headers = {}): Promise<{ answer: Response; ms: number }> {
   const began = performance.now();
