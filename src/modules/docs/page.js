@@ -19,13 +19,13 @@ function showValueAsText(Body, { React: { createElement } }) {
   };
 }
 
-/** All problem documents have the same members, which the schema ProblemException shows once. */
+/** Shows only the description of an error. The schema Problem has the members, and /openapi the headers. */
 function omitProblemExample(Response, { React: { createElement } }) {
   return (props) => {
     const isProblem = props.response.hasIn(['content', 'application/problem+json']);
     return createElement(Response, {
       ...props,
-      response: isProblem ? props.response.delete('content') : props.response,
+      response: isProblem ? props.response.delete('content').delete('headers') : props.response,
     });
   };
 }
