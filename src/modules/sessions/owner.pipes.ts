@@ -31,11 +31,11 @@ export class OwnerQueryPipe implements PipeTransform<Exchange, OwnerQuery & { ex
 /** Parses the headers with which a write or renewal names an owner. Throws the 400 for an invalid one. */
 export function parseOwnership(exchange: Exchange): Ownership | undefined {
   const { headers } = exchange;
-  const owner = parseOwner(headers);
+  const [owner, isFinal] = [parseOwner(headers), parseFinal(headers)];
   if (owner === undefined) return undefined;
   const prefix = decode('Kask-Prefix', String(headers['kask-prefix'] ?? ''));
   if (!requireSession(exchange).key.startsWith(prefix)) throw WRONG_PREFIX;
-  return { owner, prefix, isFinal: parseFinal(headers) };
+  return { owner, prefix, isFinal };
 }
 
 /** Throws the 400 for an invalid `Kask-Final`. */

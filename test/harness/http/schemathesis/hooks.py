@@ -1,5 +1,7 @@
 """What a test of the live service by its OpenAPI document needs to know beside it; schemathesis loads this."""
 
+from urllib.parse import quote
+
 import requests
 import schemathesis
 
@@ -24,7 +26,13 @@ def filter_case(context, case):
 
 @schemathesis.hook
 def before_call(context, case, kwargs):
-    """Half of the sessions that are read or renewed are there."""
+    """Encodes the headers of owners, as a client has to. Half of the sessions that are read or renewed are there."""
+    for name in ("Kask-Owner", "Kask-Except"):
+        if name in case.headers:
+            case.headers[name] = quote(str(case.headers[name]))
+    # A schema cannot say that the key has to begin with the prefix.
+    if "Kask-Owner" in case.headers:
+        case.headers.pop("Kask-Prefix", None)
     key = str((case.path_parameters or {}).get("key", ""))
     if case.method in ("GET", "HEAD", "PATCH") and key and len(key) % 2 == 0:
         requests.put(case.as_transport_kwargs()["url"], data=b"a session", timeout=10)
