@@ -262,8 +262,8 @@ export class KaskStore extends Store {
     if (old && known === old) return void (await Promise.all([old, hashed].map(remove)));
     const isNew = known ?? (!old || (await this.#client.get(hashed).catch(() => false)));
     const { pending } = await remove(hashed);
-    // After such a write, or if `genid` returns an id again, a new session hides an old one. Its id may be
-    // sent once no datacenter accepts it.
+    // A hashed key can hide an old one, after a write without a read or if `genid` returns an id again. The
+    // old key shows the id, so a final logout deletes it only once no datacenter accepts that id.
     const mayHideOld = !this.#scope.final || (final && !pending);
     if (old && (!isNew || mayHideOld)) await remove(old);
   }

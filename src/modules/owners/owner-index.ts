@@ -27,6 +27,7 @@ export interface Ownership {
   readonly isFinal: boolean;
 }
 
+/** A session has two marks: the owner that its last write has named, and that of its last renewal. */
 type Mark = Pick<Ownership, 'owner'> & { name: 'written' | 'renewed' };
 
 /** Names a session that has belonged to the owner. It may have ended, or have another owner by now. */
@@ -37,7 +38,7 @@ export interface Entry extends Pick<SessionRequest, 'key' | 'namespace'>, Pick<O
 export interface IndexQuery extends Pick<Ownership, 'owner'> {
   /** Without it, the entries of all applications are read. */
   readonly prefix?: string;
-  /** With it, every datacenter is asked. If that fails, it gets the error, and the read goes on locally. */
+  /** If given, every datacenter is asked. After a failure, this callback runs, and the read is local. */
   readonly onUnreachable?: (error: StorageError) => void;
 }
 
@@ -117,7 +118,7 @@ export class OwnerIndex {
     return names(owner, latest) ? 'same' : names('', latest) ? 'none' : 'other';
   }
 
-  /** Only for the entry of a closed key. Any other key may get a new session meanwhile. */
+  /** Removes an entry. Its key has to be closed, because an open key may get a new session meanwhile. */
   remove({ item }: Entry): Promise<void> {
     return this.metadata.remove([item], this.contexts.create());
   }

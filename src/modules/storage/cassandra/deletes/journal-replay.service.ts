@@ -13,10 +13,10 @@ const FIRST_ROUND_MS = 1_000;
 const SEGMENTS_PER_ROUND = 16;
 
 /**
- * Has recorded deletes repeated if their process has ended or has no room for them. Otherwise, that
- * process keeps the lease, and only removes what it has completed. A random order lets the processes share a
- * large backlog, and keeps rows whose replicas stay down from blocking the others. With an empty journal, a
- * round is one read.
+ * Reads the journal in rounds, and passes the deletes of ended or overflowing processes to
+ * PendingDeletesService. A live process repeats its own deletes from memory, so it only renews the leases of
+ * its segments, and removes the completed records. A random order lets the processes share a large backlog,
+ * and keeps rows whose replicas stay down from blocking others. With an empty journal, a round is one read.
  */
 @Injectable()
 export class JournalReplayService implements OnModuleInit, OnApplicationShutdown {
@@ -56,7 +56,7 @@ export class JournalReplayService implements OnModuleInit, OnApplicationShutdown
     const { journal, repeats } = this;
     const versions = new Map(journal.segments.map(({ name, version }) => [name, version]));
     await journal.readDirectory({ isEverywhere: true });
-    // A segment that has just changed may lack a record yet.
+    // If a segment has just changed, its latest record may still be on its way.
     const idle = journal.segments.filter(({ name, version }) => versions.get(name) === version);
     for (const segment of shuffle(idle).slice(0, SEGMENTS_PER_ROUND))
       await journal.replay(segment, async (page) =>
@@ -66,7 +66,7 @@ export class JournalReplayService implements OnModuleInit, OnApplicationShutdown
       );
   }
 
-  /** The datacenter in use can still show the metrics what is pending. */
+  /** Reads the directory in the datacenter in use, so that the metrics still show what is pending. */
   private async afterFailure(error: unknown): Promise<void> {
     if (error instanceof TableMissingError) this.journal.segments = [];
     else await this.journal.readDirectory({ isEverywhere: false }).catch(() => undefined);
